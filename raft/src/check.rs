@@ -64,7 +64,10 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
         value.len() == size_of::<u32>()
     } else if key == meta::idempotency_swept() {
         Kind::of(value) == Some(Kind::IdempotencyAge)
-    } else if key == meta::default_isolation() || key == meta::repaired() {
+    } else if [meta::default_isolation, meta::repaired, meta::time_zones]
+        .iter()
+        .any(|of| key == of())
+    {
         !versioned(value)?.1.is_empty()
     } else if key == meta::last_write(id) {
         versioned(value)?.1.is_empty()

@@ -48,6 +48,8 @@ impl Consensus {
     /// Returns the current state of this node without waiting.
     pub fn local_view(&self) -> View {
         let view = self.raft.snapshot();
+        // If the disk fails, this stops the node.
+        drop(self.stored(sql::ZoneData::follow(&*view.state)));
         View {
             index: view.applied,
             state: view.state,

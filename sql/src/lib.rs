@@ -33,6 +33,7 @@ pub use sql_catalog::{
 };
 pub use sql_functions::postgres::forget_regexes;
 pub use sql_functions::time_zone::TimeZone;
+pub use sql_functions::values::datetime::zone_data::ZoneData;
 pub use sql_functions::values::numbers::number;
 pub use sql_functions::{search, settings, time_zone, values};
 pub use sql_query as query;

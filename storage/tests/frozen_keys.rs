@@ -53,6 +53,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
     vec![
         (meta::disk_version(), "0001016469736b5f76657273696f6e0001"),
         (meta::applied(), "0001016170706c6965640001"),
+(meta::time_zones(), "00010174696d655f7a6f6e65730001"),
         (meta::repaired(), "00010172657061697265640001"),
         (meta::cluster(), "000101636c75737465720001"),
         (meta::foundings(), "000101666f756e64696e67730001"),

@@ -12,6 +12,10 @@ const BUILD_INFO: Family = Family::gauge(
     "duet_build_info",
     "Always 1; the labels name the version, the node and the cluster.",
 );
+const TIME_ZONES: Family = Family::gauge(
+    "duet_time_zones_info",
+    "Always 1; the label names the version of the time zone database in use.",
+);
 const TERM: Family = Family::gauge("duet_raft_term", "Current term.");
 const IS_LEADER: Family = Family::gauge(
     "duet_raft_is_leader",
@@ -136,6 +140,8 @@ pub fn render(text: &mut Text, about: &About<'_>, seen: &Observed) {
         ("node_id", node_id.as_str()),
     ];
     text.family(&BUILD_INFO).add(&labels, 1);
+    text.family(&TIME_ZONES)
+        .add(&[("version", sql::ZoneData::in_use().name())], 1);
     text.one(&TERM, seen.term);
     text.one(&IS_LEADER, u64::from(seen.is_leader));
     text.one(&LEADER_ID, seen.leader.unwrap_or(0));

@@ -126,6 +126,11 @@ async fn propose(
             event: None,
         },
         Change {
+            key: keys::meta::time_zones().into(),
+            after: Some(sql::ZoneData::Current.name().into()),
+            event: None,
+        },
+        Change {
             key: keys::meta::repaired().into(),
             after: Some(keys::meta::ALL_REPAIRED.into()),
             event: None,

@@ -30,6 +30,7 @@ impl JobService {
             if now.ready_to_plan {
                 for result in [
                     self.rewind_schedules(now.term, &mut rewound_in).await,
+                    self.switch_zones().await,
                     self.repair().await,
                     self.count_some().await,
                 ] {
@@ -50,6 +51,12 @@ impl JobService {
                 return;
             }
         }
+    }
+
+    async fn switch_zones(&self) -> Result<bool, CallFailure> {
+        let is_due = sql::ZoneData::in_use() == sql::ZoneData::Earlier
+            && self.consensus.raft().supports(Feature::Zones2026f);
+        Ok(is_due && self.propose_plan(Planner::switch_zones).await?)
     }
 
     async fn repair(&self) -> Result<bool, CallFailure> {

@@ -72,7 +72,7 @@ groups! {
         DeadLetters: Redrive;
     }
     steps {
-        Jobs: RunJob, Repair;
+        Jobs: RunJob, Repair, SwitchZones;
         Expiry: ExpireRows;
         Schedules: SendDue, FireSchedules, RewindSchedules;
         Messages: Retain;

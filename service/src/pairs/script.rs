@@ -52,6 +52,7 @@ pub enum Action {
 pub enum Step {
     RunJob,
     Repair,
+    SwitchZones,
     RewindSchedules,
     ExpireRows,
     SendDue,
@@ -70,6 +71,7 @@ impl Step {
     pub fn named(name: &str) -> Step {
         match name {
             "run_job" => Step::RunJob,
+            "switch_zones" => Step::SwitchZones,
             "repair" => Step::Repair,
             "rewind_schedules" => Step::RewindSchedules,
             "expire_rows" => Step::ExpireRows,

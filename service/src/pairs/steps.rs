@@ -20,6 +20,7 @@ impl Step {
                 Some(job) => job_step(database, *job)?,
                 None => None,
             },
+            Step::SwitchZones => database.planner().switch_zones(&state, now)?.map(of_plan),
             Step::Repair => database.planner().next_repair(&state, now)?.map(of_plan),
             Step::RewindSchedules => database
                 .planner()

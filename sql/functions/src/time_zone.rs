@@ -11,10 +11,10 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use chrono_tz::Tz;
 use types::limits::PG_SETTING_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
 
+use crate::values::datetime::zone_data::NamedZone;
 use crate::values::datetime::zones::{self, POSIX_HOURS_MAX, Zone};
 use crate::values::interval;
 
@@ -38,7 +38,7 @@ impl TimeZone {
     /// The zone of statements that have no session of a PostgreSQL client.
     pub const UTC: TimeZone = TimeZone {
         name: None,
-        zone: Zone::Named(Tz::UTC),
+        zone: Zone::Named(NamedZone::UTC),
     };
 
     /// Returns the zone for a value of the setting `timezone`: a name, an offset from UTC in hours,

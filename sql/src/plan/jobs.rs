@@ -17,6 +17,7 @@ mod purge;
 pub(super) mod repairs;
 pub(super) mod rewrite;
 pub(super) mod whole;
+mod zones;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;

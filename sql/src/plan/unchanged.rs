@@ -12,6 +12,11 @@ use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::state_time::StateTime;
 use types::{Error, ErrorCode, Feature};
 
+/// Expects that the cluster still uses the same version of the time zone database.
+pub(super) fn zones_unchanged(read: &dyn Read) -> storage::Result<Expectation> {
+    key_unchanged(read, storage::keys::meta::time_zones().into())
+}
+
 /// Returns the version of apply that the state has reached. All later entries have at least this.
 pub(super) fn apply_version(read: &dyn Read) -> storage::Result<u32> {
     let applied = read.get(&meta::applied())?.unwrap_or_default();

@@ -56,6 +56,12 @@ pub fn repaired() -> Vec<u8> {
 /// A position of that search after all keys.
 pub const ALL_REPAIRED: &[u8] = &[0xff];
 
+/// The key of the version of the time zone database that the cluster uses. Its value is a version,
+/// followed by a name such as `2026f`. It is absent while the cluster uses 2025b.
+pub fn time_zones() -> Vec<u8> {
+    named("time_zones")
+}
+
 /// The key of the default isolation level. Its value is a version, followed by the level's name.
 pub fn default_isolation() -> Vec<u8> {
     named("default_isolation")

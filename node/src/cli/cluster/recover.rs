@@ -95,7 +95,11 @@ async fn review(node: &Replayed, accepts_violations: bool) -> Result<(), CliErro
         eprintln!("rejected afterwards: entry {index}, {write}");
     }
     let state = node.state();
-    let checked = tokio::task::spawn_blocking(|| service::check::state(state)).await;
+    let checked = tokio::task::spawn_blocking(|| {
+        sql::ZoneData::follow(&*state)?;
+        service::check::state(state)
+    })
+    .await;
     let violations = checked.map_err(failed)?.map_err(failed)?;
     for violation in &violations {
         eprintln!("violation: {}", violation.replace(char::is_control, "?"));

@@ -5,7 +5,6 @@
 //! private functions are seconds: instants and local times since 1970, and offsets from UTC.
 
 use chrono::DateTime;
-use chrono_tz::Tz;
 use croner::Cron;
 use croner::parser::{CronParser, Year};
 use types::ids::WallTimeUs;
@@ -13,7 +12,7 @@ use types::limits::NAME_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
 use crate::limits::CRON_MAX_BYTES;
-use crate::values::datetime::zones::{self, Zone};
+use crate::values::datetime::zone_data::{NamedZone, ZoneData};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 /// No zone changes its clocks twice within this number of seconds.
@@ -24,7 +23,8 @@ const HOURS_PER_DAY: usize = 24;
 #[derive(Debug)]
 pub struct CronTimes {
     cron: Cron,
-    zone: Tz,
+    zone: NamedZone,
+    data: ZoneData,
 }
 
 impl CronTimes {
@@ -46,13 +46,17 @@ impl CronTimes {
             ))
         })?;
         // Offsets are refused, because `+02` is west of Greenwich in some notations.
-        let Some(Zone::Named(zone)) = zones::named(zone) else {
+        let Some(zone) = NamedZone::find(zone) else {
             let shown: String = zone.chars().take(NAME_MAX_BYTES).collect();
             return Err(invalid(format!(
                 "time zone \"{shown}\" not recognized; use a name such as 'Europe/Berlin'"
             )));
         };
-        Ok(CronTimes { cron, zone })
+        Ok(CronTimes {
+            cron,
+            zone,
+            data: ZoneData::in_use(),
+        })
     }
 
     /// Returns the name of the zone, as the time zone database spells it.
@@ -72,6 +76,21 @@ impl CronTimes {
             let text = self.cron.as_str();
             invalid(format!("the cron expression \"{text}\" matches no date"))
         })
+    }
+
+    /// Returns the time that replaces `next`, which was computed with [`ZoneData::Earlier`]. A time
+    /// of the day keeps its local date, so it is neither skipped nor repeated.
+    pub fn with_current_zones(mut self, next: WallTimeUs, now: WallTimeUs) -> Option<WallTimeUs> {
+        let at = next.div_euclid(MICROS_PER_SECOND);
+        self.data = ZoneData::Earlier;
+        let earlier = self.offset(at - 1)?;
+        self.data = ZoneData::Current;
+        let from = match earlier - self.offset(at - 1)? {
+            0 => at,
+            _ if self.is_periodic() => at.min(now.div_euclid(MICROS_PER_SECOND) + 1),
+            shift => at + shift,
+        };
+        Some(self.first_from(from)? * MICROS_PER_SECOND)
     }
 
     /// Searches the spans with a constant offset, one after the other.
@@ -130,7 +149,7 @@ impl CronTimes {
 
     fn offset(&self, at: i64) -> Option<i64> {
         let instant = DateTime::from_timestamp(at, 0)?.naive_utc();
-        Some((Zone::Named(self.zone).to_local(instant)? - instant).num_seconds())
+        Some(self.zone.offset(instant, self.data)?.num_seconds())
     }
 }
 
@@ -163,6 +182,52 @@ mod tests {
         let times: Vec<String> = times.collect();
         let times: Vec<&str> = times.iter().map(String::as_str).collect();
         check(expression, zone, &times);
+    }
+
+    #[test]
+    fn new_zones_neither_skip_nor_repeat_a_day() {
+        let time = |text| {
+            DateTime::parse_from_rfc3339(&format!("2027-01-{text}:00Z"))
+                .unwrap()
+                .timestamp_micros()
+        };
+        for (cron, zone, now, stored, moved) in [
+            (
+                "0 9 * * *",
+                "America/Vancouver",
+                "01T16:30",
+                "01T17:00",
+                "01T16:00",
+            ),
+            (
+                "0 9 * * *",
+                "Africa/Casablanca",
+                "01T08:30",
+                "02T08:00",
+                "02T09:00",
+            ),
+            (
+                "*/5 * * * *",
+                "Africa/Casablanca",
+                "01T08:31",
+                "01T08:35",
+                "01T08:35",
+            ),
+            (
+                "0 9 * * *",
+                "Europe/Berlin",
+                "01T08:30",
+                "02T08:00",
+                "02T08:00",
+            ),
+        ] {
+            let times = CronTimes::parse(cron, zone).unwrap();
+            assert_eq!(
+                times.with_current_zones(time(stored), time(now)),
+                Some(time(moved)),
+                "{zone}"
+            );
+        }
     }
 
     #[test]

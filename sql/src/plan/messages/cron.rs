@@ -33,6 +33,7 @@ use crate::limits::{
 };
 use crate::plan::context::{Context, Planner, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json};
+use crate::plan::unchanged::zones_unchanged;
 
 pub(in crate::plan) fn plan(context: &Context<'_>, change: &ChangeSchedule) -> Result<Plan> {
     context.require(Role::Dba, change.kind())?;
@@ -173,7 +174,7 @@ fn store(
     draft: &mut Draft,
     change: &ChangeSchedule,
     before: &Schedule,
-) -> types::Result<()> {
+) -> Result<()> {
     let (mut after, clauses) = (before.clone(), &change.clauses);
     for (field, given, what) in [
         (&mut after.cron, &clauses.cron, "cron expression"),
@@ -192,11 +193,14 @@ fn store(
              schedule",
             after.payload.len()
         );
-        return Err(Error::new(ErrorCode::ValueTooLarge, message));
+        return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
     }
     let times = CronTimes::parse(&after.cron, &after.time_zone)?;
     times.zone().clone_into(&mut after.time_zone);
     if after.cron != before.cron || after.time_zone != before.time_zone {
+        if after.time_zone != "UTC" {
+            draft.expect([zones_unchanged(context.snapshot())?]);
+        }
         let next = times.next_after(context.session.now)?;
         draft.put(keys::next(after.topic_id, &after.name), time_value(next));
     }

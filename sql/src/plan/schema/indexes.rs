@@ -31,6 +31,7 @@ use crate::plan::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::{self, Large};
 use crate::plan::rows::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
+use crate::plan::unchanged::zones_unchanged;
 use crate::plan::user_types::type_users;
 
 /// The name of an indexed expression in error messages.
@@ -232,6 +233,9 @@ pub(super) fn add(
     }
     let number = table.indexes.len();
     let index = definition(context, table, name, create)?;
+    if super::zoned_indexes::uses_zones(table, &index)? {
+        draft.expect([zones_unchanged(context.snapshot())?]);
+    }
     table.indexes.push(index);
     // This also compiles the expressions of the index, and returns an error if one is invalid.
     let builder = IndexBuilder::new(context, table, number)?;

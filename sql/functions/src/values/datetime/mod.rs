@@ -19,6 +19,7 @@ mod parts;
 pub mod time_tz;
 mod units;
 mod words;
+pub mod zone_data;
 pub mod zones;
 
 #[cfg(test)]

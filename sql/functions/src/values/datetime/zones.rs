@@ -1,14 +1,12 @@
 //! Time zones that a text names: by an offset from UTC, an abbreviation or a name.
 
-use chrono::{
-    DateTime, Datelike, LocalResult, Months, NaiveDate, NaiveDateTime, Offset, TimeDelta, TimeZone,
-};
-use chrono_tz::{TZ_VARIANTS, Tz};
+use chrono::{DateTime, Months, NaiveDateTime, TimeDelta};
 use types::infinity;
 use types::interval::Interval;
 
 use super::invalid::Invalid;
 use super::units::MICROS_PER_DAY;
+use super::zone_data::{NamedZone, ZoneData};
 
 /// Abbreviations by their offset from UTC in minutes. As in PostgreSQL, `CET` is a fixed offset and
 /// has no summer time, and `IST` is the time of Israel.
@@ -96,9 +94,6 @@ const OFFSET_HOURS_MAX: i32 = 15;
 pub const POSIX_HOURS_MAX: i32 = 167;
 const SECONDS_PER_HOUR: i64 = 3_600;
 const SECONDS_PER_MINUTE: i64 = 60;
-/// The last years of the time zone database. They include every possible calendar: years that begin
-/// with each day of the week, both leap years and others.
-const LAST_YEARS: std::ops::Range<i32> = 2072..2100;
 
 pub const UTC: Zone = Zone::Offset(0);
 
@@ -108,7 +103,7 @@ pub enum Zone {
     /// A fixed offset from UTC in seconds, which is positive in the east.
     Offset(i32),
     /// A zone of the time zone database.
-    Named(Tz),
+    Named(NamedZone),
     /// `MSK`, the time of Moscow without summer time.
     Moscow,
 }
@@ -117,10 +112,10 @@ impl Zone {
     /// Returns true if the zone always has the time of UTC. Returns false for some zones for which
     /// this is also true, such as rarely used names of UTC.
     pub fn is_utc(self) -> bool {
-        matches!(
-            self,
-            Zone::Offset(0) | Zone::Named(Tz::UTC | Tz::GMT | Tz::Etc__UTC | Tz::Etc__GMT)
-        )
+        match self {
+            Zone::Named(zone) => zone.is_utc(),
+            other => matches!(other, Zone::Offset(0)),
+        }
     }
 
     /// Same as [`Zone::to_instant`], in microseconds since 1970. Infinite times stay infinite.
@@ -173,34 +168,18 @@ impl Zone {
             return None;
         };
         let instant = DateTime::from_timestamp_micros(instant)?.naive_utc();
-        let offset = zone.offset_from_utc_datetime(&in_last_years(instant));
-        Some(offset.to_string())
+        zone.abbreviation(instant)
     }
 
     /// Converts a local time of the zone to UTC. Returns `None` if it is out of range. As in
     /// PostgreSQL, a time that occurs twice, because clocks are set back, is the second one. For a
     /// time that is skipped, the offset from before the change applies.
     pub fn to_instant(self, local: NaiveDateTime) -> Option<NaiveDateTime> {
-        let zone = match self {
-            Zone::Offset(seconds) => {
-                return local.checked_sub_signed(TimeDelta::seconds(seconds.into()));
-            }
-            Zone::Named(zone) => zone,
-            Zone::Moscow => {
-                let instant = Zone::Named(Tz::Europe__Moscow).to_instant(local)?;
-                return local.checked_sub_signed(moscow_offset(instant));
-            }
-        };
-        let alike = in_last_years(local);
-        let instant = match zone.from_local_datetime(&alike) {
-            LocalResult::Single(at) | LocalResult::Ambiguous(_, at) => at.naive_utc(),
-            LocalResult::None => {
-                let before = alike.checked_sub_signed(TimeDelta::days(1))?;
-                let offset = zone.offset_from_utc_datetime(&before).fix();
-                alike.checked_sub_offset(offset)?
-            }
-        };
-        local.checked_sub_signed(alike - instant)
+        local.checked_sub_signed(match self {
+            Zone::Offset(seconds) => TimeDelta::seconds(seconds.into()),
+            Zone::Named(zone) => zone.offset_of_local(local, ZoneData::in_use())?,
+            Zone::Moscow => moscow_offset(named("Europe/Moscow")?.to_instant(local)?),
+        })
     }
 
     /// Converts a time in UTC to the local time of the zone. Returns `None` if it is out of range.
@@ -208,8 +187,7 @@ impl Zone {
         match self {
             Zone::Offset(seconds) => instant.checked_add_signed(TimeDelta::seconds(seconds.into())),
             Zone::Named(zone) => {
-                let offset = zone.offset_from_utc_datetime(&in_last_years(instant)).fix();
-                instant.checked_add_offset(offset)
+                instant.checked_add_signed(zone.offset(instant, ZoneData::in_use())?)
             }
             Zone::Moscow => instant.checked_add_signed(moscow_offset(instant)),
         }
@@ -220,22 +198,6 @@ impl Zone {
 fn moscow_offset(instant: NaiveDateTime) -> TimeDelta {
     let has_four = MOSCOW_WITH_FOUR_HOURS.contains(&instant.and_utc().timestamp());
     TimeDelta::hours(if has_four { 4 } else { 3 })
-}
-
-/// For a time after the years of the time zone database, returns the same time in one of the
-/// [`LAST_YEARS`] with the same calendar. The rules for summer time are assumed to stay the same.
-fn in_last_years(at: NaiveDateTime) -> NaiveDateTime {
-    let calendar = |year| {
-        let first = NaiveDate::from_ymd_opt(year, 1, 1)?;
-        Some((first.weekday(), first.leap_year()))
-    };
-    if at.year() < LAST_YEARS.end {
-        return at;
-    }
-    let wanted = calendar(at.year());
-    let mut years = LAST_YEARS;
-    let alike = years.find(|year| calendar(*year) == wanted);
-    alike.and_then(|year| at.with_year(year)).unwrap_or(at)
 }
 
 /// Finds a zone by its abbreviation or name. As in PostgreSQL, `+05` is a name in the format of
@@ -260,7 +222,7 @@ pub fn abbreviation(word: &str) -> Option<Zone> {
         return Some(Zone::Offset(minutes * 60));
     }
     let (zone, _) = CHANGED.iter().find(|(_, names)| has_word(names))?;
-    zone.parse().ok().map(Zone::Named)
+    NamedZone::find(zone).map(Zone::Named)
 }
 
 /// Returns the zone with a name such as `Europe/Berlin`, `europe/berlin` or `GMT+8`.
@@ -268,10 +230,9 @@ pub fn named(name: &str) -> Option<Zone> {
     if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
         return None;
     }
-    let has_name = |zone: &&Tz| zone.name().eq_ignore_ascii_case(name);
-    let exact = name.parse::<Tz>().ok();
-    let known = exact.or_else(|| TZ_VARIANTS.iter().find(has_name).copied());
-    known.map(Zone::Named).or_else(|| posix(name))
+    NamedZone::find(name)
+        .map(Zone::Named)
+        .or_else(|| posix(name))
 }
 
 /// Parses a zone as in POSIX, such as `GMT+8` or `<-08>+08`. The sign has the opposite meaning:

@@ -25,6 +25,10 @@ pub struct SqlRequest {
     /// or else BIGINT.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub param_types: Vec<Option<String>>,
+    /// For each parameter that is an array: null, or the JSON text that replaces it where the
+    /// statement needs one JSON value. The elements of a `JSONB[]` are texts, so the two differ.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub json_params: Vec<Option<String>>,
     /// Statements that each have their own parameters. They are committed together or not at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statements: Option<Vec<SqlStatement>>,
@@ -58,6 +62,10 @@ pub struct SqlStatement {
     /// Types of its parameters, or null.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub param_types: Vec<Option<String>>,
+    /// For each parameter that is an array: null, or the JSON text that replaces it where the
+    /// statement needs one JSON value. The elements of a `JSONB[]` are texts, so the two differ.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub json_params: Vec<Option<String>>,
 }
 
 /// The messages that a worker wants after those that it acknowledges. It does not wait for them.

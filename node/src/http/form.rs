@@ -159,11 +159,12 @@ fn set_part(request: &mut SqlRequest, name: &str, text: String) -> Result<()> {
         "sql" => request.sql = Some(text),
         "namespace_id" => request.namespace_id = Some(text),
         "params" => request.params = serde_json::from_str(&text).map_err(not_json)?,
+        "json_params" => request.json_params = serde_json::from_str(&text).map_err(not_json)?,
         "param_types" => request.param_types = serde_json::from_str(&text).map_err(not_json)?,
         _ => {
             return Err(malformed(&format!(
-                "unknown part {name:?}; the parts are sql, params, param_types, namespace_id and \
-                 file:NAME"
+                "unknown part {name:?}; the parts are sql, params, param_types, json_params, \
+                 namespace_id and file:NAME"
             )));
         }
     }

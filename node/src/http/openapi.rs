@@ -323,6 +323,7 @@ fn sql_form() -> ObjectBuilder {
         .property("sql", string())
         .property("params", string())
         .property("param_types", string())
+        .property("json_params", string())
         .property("namespace_id", string())
         .property("file:NAME", string())
         .required("sql")

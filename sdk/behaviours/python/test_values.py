@@ -24,6 +24,11 @@ def test_a_list_of_objects_is_json(root):
     plain = {"a": "s", "b": [[None], 10**5000]}
     [row] = root.sql("SELECT $1::jsonb AS doc, $2::jsonb[] AS docs", [wrapped, [wrapped]])
     assert row == {"doc": plain, "docs": [plain]}
+    values = ["s", "1", None, [1], {"a": "b"}]
+    listed = [*map(Json, values)]
+    insert = "INSERT INTO t VALUES ($1, $2, $3) RETURNING *"
+    [row] = root.sql(insert, [listed, listed, ["text", tuple(listed)]])
+    assert row == {"doc": values, "docs": values, "nested": ["text", values]}
 
 
 @pytest.mark.parametrize("payload", ["full", "diff"])

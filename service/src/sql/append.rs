@@ -232,7 +232,7 @@ impl<'a> Appending<'a> {
         let given = rows.concat();
         let mut params = params::read(&given, &[])?;
         params.extend(write.user.as_deref().map(text));
-        let arrays: Vec<_> = JsonArray::all(0, &given, &[]).collect();
+        let arrays: Vec<_> = JsonArray::all(0, &given, &[], &[]).collect();
         if let (false, Some(statement)) = (arrays.is_empty(), statements.first()) {
             let state = (&self.view, self.session.clone());
             let found = (self.service).json_among((statement, &arrays), state, self.call);

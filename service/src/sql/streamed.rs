@@ -93,7 +93,12 @@ impl SqlService {
         streamable(call, &statements)?;
         let given = request.params.as_deref().unwrap_or_default();
         let mut params = params::read(given, &request.param_types)?;
-        let arrays = Vec::from_iter(JsonArray::all(0, given, &request.param_types));
+        let arrays = Vec::from_iter(JsonArray::all(
+            0,
+            given,
+            &request.param_types,
+            &request.json_params,
+        ));
         let text = Arc::new(BoundStatement::of_text(text));
         let now = self.consensus.raft().now().wall_time;
         let listed = self.activity.begin(call, &text, &statements, now)?;

@@ -64,6 +64,8 @@ class Api:
         form: dict[str, str | bytes] = {"sql": body.sql}
         if body.params:
             form["params"] = body.params
+        if body.json_params:
+            form["json_params"] = body.json_params
         if any(body.types):
             form["param_types"] = dumps(body.types)
         if self._namespace:

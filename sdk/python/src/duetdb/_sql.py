@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from ._errors import Error
 from ._json import dumps, loads, utf8
-from ._values import Row, Vectors, decoder, encode
+from ._values import Row, Vectors, decoder, encode, json_form
 
 Params: TypeAlias = Sequence[object]
 
@@ -19,12 +19,16 @@ class Statement(NamedTuple):
     #: The parameters as a JSON array, if there are any.
     params: bytes = b""
     types: tuple[str | None, ...] = ()
+    #: A JSON array with the `json_form` of each parameter, if any has one.
+    json_params: bytes = b""
 
     def members(self) -> bytes:
         """Returns the statement as a JSON object without its braces."""
         sql = b'"sql":' + dumps(self.sql.decode()).encode()
         if not self.params:
             return sql
+        if self.json_params:
+            sql += b',"json_params":' + self.json_params
         return b'%b,"params":%b,"param_types":%b' % (sql, self.params, dumps(self.types).encode())
 
 
@@ -68,7 +72,9 @@ def statement(sql: str, params: Params = (), as_user: str | None = None) -> Stat
         return Statement(text)
     values, types = zip(*map(encode, params), strict=True)
     encoded = (utf8(value, f"the parameter ${at + 1}") for at, value in enumerate(values))
-    return Statement(text, b"[%b]" % b",".join(encoded), types)
+    array = b"[%b]" % b",".join(encoded)
+    forms = [json_form(each) for each in params]
+    return Statement(text, array, types, utf8(dumps(forms), "a parameter") if any(forms) else b"")
 
 
 def literal(text: str) -> str:

@@ -62,6 +62,17 @@ def encode(value: object) -> tuple[str, str | None]:
     return encode(from_numpy(value))
 
 
+def json_form(value: object) -> str | None:
+    """Returns the text of a list as a JSON array, if it differs from the text of `encode`."""
+    if not isinstance(value, list | tuple):
+        return None
+    forms = [dumps(each) if isinstance(each, Json) else json_form(each) for each in value]
+    if all(form is None or form == _element(each) for form, each in zip(forms, value, strict=True)):
+        return None
+    texts = (form or _element(each) for form, each in zip(forms, value, strict=True))
+    return "[" + ",".join(texts) + "]"
+
+
 def _element(value: object) -> str:
     match value:
         case float() if math.isfinite(value):

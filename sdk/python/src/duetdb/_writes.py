@@ -57,7 +57,7 @@ class Writes:
 
     def add(self, statement: Statement, files: Mapping[str, Upload]) -> None:
         """Adds a write that the commit will have, or raises."""
-        if (size := len(statement.params)) > _REQUEST_MAX_BYTES:
+        if (size := len(statement.params) + len(statement.json_params)) > _REQUEST_MAX_BYTES:
             raise ValueError(
                 f"the parameters of a write have {size} bytes, but the limit is "
                 f"{_REQUEST_MAX_BYTES}; split the write, or use a file"
@@ -74,6 +74,7 @@ class Writes:
         none: Mapping[str, Upload] = {}
         for each, files in [*((s, none) for s in first), *self._all, *((s, none) for s in last)]:
             own_size = len(each.sql) + len(each.params) + 10 * len(each.types)
+            own_size += len(each.json_params)
             is_full = sql_bytes + len(each.sql) > _SQL_MAX_BYTES or size + own_size > _CHUNK_BYTES
             if statements and (files or is_full or len(statements) == _STATEMENTS_MAX):
                 yield Chunk(statements, none)

@@ -99,10 +99,20 @@ impl BoundStatement {
                  of SQL text"
             ));
         }
-        let mut arrays = Vec::from_iter(JsonArray::all(0, params, &request.param_types));
+        let mut arrays = Vec::from_iter(JsonArray::all(
+            0,
+            params,
+            &request.param_types,
+            &request.json_params,
+        ));
         for (at, part) in statements.iter().enumerate() {
             let params = part.params.as_deref().unwrap_or_default();
-            arrays.extend(JsonArray::all(at, params, &part.param_types));
+            arrays.extend(JsonArray::all(
+                at,
+                params,
+                &part.param_types,
+                &part.json_params,
+            ));
         }
         let parts = (0..).zip(statements).map(|(at, part)| {
             let params = params::read(
@@ -229,6 +239,7 @@ impl JsonArray {
         statement: usize,
         params: &[wire::sql::Param],
         types: &[Option<String>],
+        as_json: &[Option<String>],
     ) -> impl Iterator<Item = JsonArray> {
         let untyped = |(at, _): &(usize, _)| types.get(*at).is_none_or(Option::is_none);
         let params = params
@@ -240,7 +251,11 @@ impl JsonArray {
         arrays.map(move |(param, json)| JsonArray {
             statement,
             param,
-            json: json.into(),
+            json: as_json
+                .get(param)
+                .and_then(Option::as_deref)
+                .unwrap_or(json)
+                .into(),
         })
     }
 }

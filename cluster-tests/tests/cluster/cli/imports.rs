@@ -175,8 +175,11 @@ async fn a_number_is_not_taken_for_a_year_or_a_clock() {
         ("TIMESTAMP", "v\n1712100101 UTC\n", "", needs_unit),
         ("TIMESTAMP", "v\n45385.125\n", "", needs_unit),
         ("DATE[]", r#"{"v": [1712100101]}"#, "", needs_unit),
-        ("TIME", "v\n1200\n", "", needs_unit),
-        ("INTERVAL", "v\n1200\n", "", needs_unit),
+        ("DATE", "v\n1240402\n", "", needs_unit),
+        ("TIME", "v\n86399\n", "", needs_unit),
+        ("TIME", "v\n1200\n", "", Ok("12:00:00")),
+        ("TIMESTAMP", "v\n240402\n", "", Ok("2024-04-02 00:00:00")),
+        ("INTERVAL[]", "v\n{90}\n", "", Ok("{00:01:30}")),
         (
             "TIMESTAMP",
             "v\n1712100101.5\n",
@@ -196,6 +199,23 @@ async fn a_number_is_not_taken_for_a_year_or_a_clock() {
         ("DATE", "v\n20240402\n", "", Ok("2024-04-02")),
     ])
     .await;
+}
+
+#[tokio::test]
+async fn guessed_times_and_empty_lines_get_one_warning() {
+    let own = Own::new().await;
+    for (of, rows, warning, count) in [
+        ("INTERVAL", "1,90\n2,91\n", "--time-numbers", 1),
+        ("DATE", "1,240402\n2,240403\n", "240402 is 2024-04-02", 1),
+        ("DATE", "1,20240402\n2,2024-04-03\n", "--time-numbers", 0),
+        ("TEXT", ",\n,\n", "2 line(s) have only empty cells", 1),
+        ("TEXT", "1,\n,a\n", "empty cells", 0),
+    ] {
+        let (columns, file) = (format!("id INT, v {of}"), format!("id,v\n{rows}"));
+        let output = import(&own, &columns, file.as_bytes(), &[]).await;
+        assert_eq!(values(&own).await.len(), 2, "{output:?}");
+        assert_eq!(said(&output).matches(warning).count(), count, "{output:?}");
+    }
 }
 
 #[tokio::test]

@@ -142,6 +142,11 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
             layout.skipped_lines
         ));
     }
+    if let Some((first, count)) = import.empty_lines {
+        warn(&format!(
+            "{count} line(s) have only empty cells, such as line {first}; each becomes a row"
+        ));
+    }
     if let Err(error) = check_owners(&client, std::mem::take(&mut import.owners)).await {
         warn(&format!("cannot check the owners of the rows: {error}"));
     }
@@ -200,6 +205,8 @@ struct Import {
     files: Option<PathBuf>,
     /// The owners that the survey has found.
     owners: BTreeSet<String>,
+    /// The first of the lines such as `,,,` that become rows, and their number.
+    empty_lines: Option<(u64, u64)>,
 }
 
 impl Import {
@@ -234,6 +241,7 @@ impl Import {
             },
             files: args.files.clone(),
             owners: BTreeSet::new(),
+            empty_lines: None,
         })
     }
 
@@ -282,6 +290,9 @@ impl Import {
         let Some(converted) = self.converted(row)? else {
             return Ok(());
         };
+        if row.values.len() > 1 && !self.spelling.has_strings && row.values.iter().all(is_blank) {
+            self.empty_lines.get_or_insert((line, 0)).1 += 1;
+        }
         if self.owners.len() < IMPORT_OWNERS_MAX {
             self.owners.extend(converted.owner);
         }
@@ -309,7 +320,7 @@ impl Import {
         {
             let column = match target {
                 Target::Column(at) => &self.columns.all[*at],
-                Target::Unnamed if !["null", "\"\""].contains(&cell.json()) => {
+                Target::Unnamed if !is_blank(cell) => {
                     return Err(bad("a column without a name has a value; name it, or give `--ignore-column \"\"`".to_owned()));
                 }
                 Target::Owner => {
@@ -343,6 +354,10 @@ impl Import {
             cells,
         }))
     }
+}
+
+fn is_blank(cell: &Param) -> bool {
+    ["null", "\"\""].contains(&cell.json())
 }
 
 /// Warns about owners without an account, because whoever gets such a name later reads their rows.

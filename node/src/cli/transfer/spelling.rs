@@ -2,6 +2,8 @@
 //! several ways, and the spelling of a file may be known only at its end. So all cells are surveyed
 //! before any is converted.
 
+use std::collections::BTreeMap;
+
 use clap::ValueEnum;
 use client::api::Param;
 use client::api::sql::{DataType as ApiType, SchemaField};
@@ -18,6 +20,7 @@ use super::cells::{Elements, bytes_text, cell_text, converted_array};
 use super::json_strings::JsonColumns;
 use super::rows::BadLine;
 use super::times::{self, TimeNumbers, has_day, is_time};
+use super::warn;
 
 /// The order in dates such as 04/03/2024.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -55,6 +58,9 @@ pub struct Spelling {
     /// The first dates that are valid only with the day first, only with the month first, and in
     /// several orders, with their lines.
     dates: [Option<(u64, String)>; 3],
+    /// For each column, the first number that is read as a time without `time_numbers`, and its
+    /// value.
+    guesses: BTreeMap<String, (String, String)>,
 }
 
 impl Spelling {
@@ -96,6 +102,13 @@ impl Spelling {
             }
             (of, text) if is_time(of) => {
                 let time = self.time(cell, text, of)?;
+                if self.time_numbers.is_none()
+                    && !self.guesses.contains_key(&column.name)
+                    && let Some(value) = times::guess(&time, of)
+                {
+                    self.guesses
+                        .insert(column.name.clone(), (time.clone(), value));
+                }
                 if has_day(of) {
                     self.survey_date(time, line);
                 }
@@ -170,6 +183,12 @@ impl Spelling {
             }
             (given, _) => given,
         };
+        for (column, (number, value)) in &self.guesses {
+            warn(&format!(
+                "column {column:?}: numbers are read as in SQL, so {number} is {value}; \
+                 `--time-numbers` chooses their meaning"
+            ));
+        }
         self.json.conclude()
     }
 

@@ -50,7 +50,7 @@ pub fn has_day(of: DataType) -> bool {
 /// Returns the text of the date, time or interval that a number stands for.
 ///
 /// # Errors
-/// If the number has no `meaning` and is not a date such as 20240402, or if it is out of range.
+/// If the number has no `meaning` and SQL reads nothing plausible in it, or if it is out of range.
 pub fn of_number(
     number: String,
     of: DataType,
@@ -62,8 +62,7 @@ pub fn of_number(
         Some(TimeNumbers::Microseconds) => 0,
         Some(TimeNumbers::Nanoseconds) => -3,
         Some(TimeNumbers::Digits) => return Ok(number),
-        None if has_day(of) && is_date(&number) => return Ok(number),
-        None if of == DataType::Interval && number == "0" => return Ok(number),
+        None if is_unambiguous(&number, of) || guess(&number, of).is_some() => return Ok(number),
         None => {
             return Err(format!(
                 "the number {number} is ambiguous as a date or time; give `--time-numbers \
@@ -82,6 +81,24 @@ pub fn of_number(
     value
         .map(|value| to_text(&value))
         .ok_or_else(|| format!("the number {number} is out of range; check `--time-numbers`"))
+}
+
+/// Returns the value that SQL reads in an ambiguous number. Returns `None` for other texts, and if
+/// the value is implausible because its year is not between 1000 and 9999.
+pub fn guess(text: &str, of: DataType) -> Option<String> {
+    if Numeric::parse(text).is_err() || is_unambiguous(text, of) {
+        return None;
+    }
+    let value = to_text(&cast(Value::Text(text.to_owned()), of).ok()?);
+    let year = value.split('-').next()?.parse::<u16>();
+    (!has_day(of) || matches!(year, Ok(1000..=9999))).then_some(value)
+}
+
+fn is_unambiguous(number: &str, of: DataType) -> bool {
+    match of {
+        DataType::Interval => number == "0",
+        of => has_day(of) && (is_date(number) || number.to_ascii_lowercase().ends_with("infinity")),
+    }
 }
 
 fn is_date(number: &str) -> bool {

@@ -9,8 +9,9 @@ use sql_catalog::failure::{Failure, Result};
 use sql_syntax::names::fold;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{
-    Expr, FunctionArguments, Ident, JoinConstraint, JoinOperator, ObjectName, OrderBy, Query,
-    Select, SelectItem, SelectItemQualifiedWildcardKind, Visit, WildcardAdditionalOptions,
+    BinaryOperator, Expr, FunctionArguments, Ident, JoinConstraint, JoinOperator, ObjectName,
+    OrderBy, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Visit,
+    WildcardAdditionalOptions,
 };
 use types::SqlState;
 
@@ -39,7 +40,7 @@ pub fn is_used(tree: &impl Visit) -> bool {
 ///
 /// # Errors
 /// Returns an error if the columns of a join cannot be listed, or if a NATURAL JOIN or a whole row
-/// would include the hidden column.
+/// would include the hidden column, or if the column is compared with a position such as `(1,2)`.
 pub fn expand_wildcards(query: &mut Query, columns: TableColumns<'_>) -> Result<()> {
     walk(query, columns, &mut Expander)
 }
@@ -78,8 +79,13 @@ impl Pass for Expander {
         Ok(())
     }
 
-    /// Refuses a whole row of a table, as in `SELECT t` or `to_json(t.*)`.
+    /// Refuses a whole row of a table, as in `SELECT t` or `to_json(t.*)`, and positions.
     fn expr(&mut self, scope: &Scope, expr: &mut Expr) -> Result<()> {
+        if compares_position(scope, expr) {
+            return Err(refused(
+                "comparing ctid with a position such as '(1,2)'; use the primary key",
+            ));
+        }
         let is_table = |name: &[String]| scope.table(name).is_some_and(|(of, _)| of.is_relation);
         let is_row = match expr {
             Expr::Identifier(name) => {
@@ -99,6 +105,70 @@ impl Pass for Expander {
             )),
             false => Ok(()),
         }
+    }
+}
+
+/// Returns true if an expression compares the column with a position in PostgreSQL's pages. The
+/// column contains the bytes of a key, so the result would be meaningless.
+fn compares_position(scope: &Scope, expr: &Expr) -> bool {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let operands: Vec<&Expr> = match expr {
+        Expr::BinaryOp {
+            left,
+            op: Eq | NotEq | Lt | LtEq | Gt | GtEq,
+            right,
+        }
+        | Expr::AnyOp { left, right, .. }
+        | Expr::AllOp { left, right, .. }
+        | Expr::IsDistinctFrom(left, right)
+        | Expr::IsNotDistinctFrom(left, right) => vec![left, right],
+        Expr::Between {
+            expr, low, high, ..
+        } => vec![expr, low, high],
+        Expr::InList { expr, list, .. } => list.iter().chain([&**expr]).collect(),
+        Expr::InSubquery { expr, subquery, .. }
+            if let SetExpr::Values(values) = &*subquery.body =>
+        {
+            values
+                .rows
+                .iter()
+                .flat_map(|row| row.iter())
+                .chain([&**expr])
+                .collect()
+        }
+        _ => return false,
+    };
+    operands.iter().any(|of| is_position(of)) && operands.iter().any(|of| is_column(scope, of))
+}
+
+/// Returns true for the system column, also with casts. The scope lists only the other columns.
+fn is_column(scope: &Scope, expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(expr) | Expr::Cast { expr, .. } => is_column(scope, expr),
+        Expr::Identifier(name) => {
+            fold(name) == CTID && matches!(scope.column(CTID), Ok(Lookup::Missing { .. }))
+        }
+        Expr::CompoundIdentifier(names) if let [table @ .., name] = names.as_slice() => {
+            let table: Vec<String> = table.iter().map(fold).collect();
+            let lacks_it = |of: &Table| of.columns.known.iter().all(|known| known != CTID);
+            fold(name) == CTID && scope.table(&table).is_some_and(|(of, _)| lacks_it(of))
+        }
+        _ => false,
+    }
+}
+
+/// Returns true for a literal such as `'(1,2)'`, and for an array of them.
+fn is_position(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(expr) | Expr::Cast { expr, .. } => is_position(expr),
+        Expr::Array(array) => array.elem.iter().any(is_position),
+        Expr::Value(literal) if let Some(text) = literal.value.clone().into_string() => {
+            let rest = text.trim_start_matches(['{', '"', ' ']).strip_prefix('(');
+            let numbers = rest.and_then(|rest| rest.split_once(')')?.0.split_once(','));
+            let is_number = |text: &str| text.trim().parse::<u32>().is_ok();
+            numbers.is_some_and(|(page, item)| is_number(page) && is_number(item))
+        }
+        _ => false,
     }
 }
 

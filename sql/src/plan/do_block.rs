@@ -19,7 +19,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use self::values::{assigned, converted, first_row, is_true, message, query, takes_numbers};
 use self::variables::Variables;
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::Plan;
 use super::rows::references::Enforcer;
 use super::rows::relayed;
@@ -268,7 +268,11 @@ async fn run(context: &Context<'_>, step: &DoStep, progress: &mut Progress) -> R
         DoStep::Raise(raised) => raise(context, raised, progress).await.map(|()| nothing()),
         DoStep::RaiseAgain => match &progress.caught {
             Some(error) => Err(error.clone().into()),
-            None => Ok(nothing()),
+            None => {
+                let message =
+                    "RAISE without parameters cannot be used outside an exception handler";
+                Err(SqlState::NoActiveHandler.invalid(message).into())
+            }
         },
         DoStep::Return => {
             progress.has_returned = true;
@@ -336,10 +340,12 @@ async fn run_into(
     };
     if count > 1 && (targets.is_strict || statement.kind() != "SELECT") {
         let message = "query returned more than one row";
-        return Err(SqlState::CardinalityViolation.failed(message).into());
+        return Err(SqlState::TooManyRows.failed(message).into());
     }
     if count == 0 && targets.is_strict {
-        return Err(failed("query returned no rows").into());
+        return Err(SqlState::NoDataFound
+            .failed("query returned no rows")
+            .into());
     }
     let mut row = row.into_iter();
     for name in &targets.names {
@@ -395,7 +401,7 @@ async fn raise(context: &Context<'_>, raise: &DoRaise, progress: &mut Progress) 
     };
     let text = message(&raise.format, values);
     if raise.is_error {
-        return Err(failed(text).into());
+        return Err(SqlState::RaiseException.failed(text).into());
     }
     progress.notices.push(text);
     Ok(())

@@ -17,7 +17,6 @@ use types::value::Value;
 use types::{Error, Result, SqlState};
 
 use super::RowWriter;
-use crate::plan::context::failed;
 use crate::plan::prepared::PreparedTrigger;
 
 /// The reason why rows are written.
@@ -152,9 +151,10 @@ impl Call<'_> {
         }
         match self.steps(&prepared.body.steps, chosen)?.is_empty() {
             true => Ok(()),
-            false => Err(self.named(failed(
-                "control reached end of trigger procedure without RETURN",
-            ))),
+            false => Err(self.named(
+                SqlState::NoReturnStatement
+                    .failed("control reached end of trigger procedure without RETURN"),
+            )),
         }
     }
 

@@ -70,7 +70,6 @@ fn parse(code: &str, parse_statement: Option<ParseStatement>) -> Result<DoBlock>
         parse_statement,
         clauses,
         variables: Vec::new(),
-        handlers: 0,
         depth: 0,
         count: 0,
     };
@@ -101,8 +100,6 @@ struct BlockParser<'a> {
     clauses: BTreeMap<Location, DoTargets>,
     /// The variables of the blocks around the current position, each with true for CONSTANT.
     variables: Vec<(String, bool)>,
-    /// Number of parts of EXCEPTION around the current position.
-    handlers: usize,
     /// Number of blocks and IF statements around the current position.
     depth: usize,
     /// Number of statements, conditions and variables so far.
@@ -197,9 +194,7 @@ impl BlockParser<'_> {
             }
         }
         self.tokens.expect_words(&["THEN"])?;
-        self.handlers += 1;
         let steps = self.steps()?;
-        self.handlers -= 1;
         Ok(DoHandler { conditions, steps })
     }
 
@@ -301,7 +296,7 @@ impl BlockParser<'_> {
 
     /// Parses the part of RAISE after this word. Returns `None` if the client gets no message.
     fn raise(&mut self) -> Result<Option<DoStep>> {
-        if self.handlers > 0 && self.tokens.at_statement_end() {
+        if self.tokens.at_statement_end() {
             return Ok(Some(DoStep::RaiseAgain));
         }
         let mut levels = LEVELS.into_iter();

@@ -62,6 +62,8 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
         foundings(read)?.is_sorted()
     } else if key == meta::disk_version() {
         value.len() == size_of::<u32>()
+    } else if key == meta::json_as_json() {
+        matches!(versioned(value)?.1, b"on" | b"off")
     } else if key == meta::idempotency_swept() {
         Kind::of(value) == Some(Kind::IdempotencyAge)
     } else if [meta::default_isolation, meta::repaired, meta::time_zones]

@@ -84,17 +84,17 @@ impl Dispatcher {
         &self.services.sql
     }
 
-    /// Returns the default isolation level of the cluster at the log index `seen` or later.
+    /// Returns the settings of new sessions at the log index `seen` or later.
     ///
     /// # Errors
     /// DEADLINE_EXCEEDED if this node has not applied that index by the deadline.
-    pub async fn default_isolation(
+    pub async fn session_defaults(
         &self,
         seen: types::ids::LogIndex,
         deadline: Instant,
-    ) -> Result<sql::statement::Isolation, Error> {
+    ) -> Result<Vec<(&'static str, String)>, Error> {
         let view = self.consensus.view_at(seen, deadline).await?;
-        self.consensus.stored(sql::default_isolation(&*view.state))
+        self.consensus.stored(sql::session_defaults(&*view.state))
     }
 
     /// Returns the file service, which gives chunks to other nodes.

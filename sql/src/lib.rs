@@ -17,7 +17,8 @@ pub use plan::{
     Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
     DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, Load, LoadedRows, Mark,
     NextExpiry, Plan, Planner, ReadAhead, Spill, SpillSpace, StepInput, Transaction,
-    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query, steps_min,
+    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query,
+    session_defaults, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};

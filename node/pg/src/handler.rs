@@ -432,7 +432,9 @@ impl ExtendedQueryHandler for Handler {
                 Some(Entry::Empty) => None,
                 // A cursor is a portal, too. Drivers ask for the columns of a new one.
                 None => match session.cursor(name).await {
-                    Some(cursor) => described_fields(&cursor, &Format::UnifiedText),
+                    Some(cursor) => {
+                        described_fields(&session.for_client(cursor).await, &Format::UnifiedText)
+                    }
                     None => return Err(PgWireError::PortalNotFound(name.to_owned())),
                 },
             },

@@ -23,7 +23,6 @@ use service::call::{Call, Caller};
 use service::handler::Handler;
 use service::reserve;
 use service::share::Shares;
-use sql::settings::DEFAULT_ISOLATION;
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
 
@@ -202,13 +201,10 @@ impl Login {
         let mut settings = startup::settings(client.metadata());
         let deadline = Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS);
         let edge = self.admission.opened(deadline).await.map_err(fatal)?;
-        let level = edge
-            .dispatcher
-            .default_isolation(seen, deadline)
-            .await
-            .map_err(fatal)?;
-        let setting = settings.entry(DEFAULT_ISOLATION.to_owned());
-        setting.or_insert_with(|| level.name().to_owned());
+        let defaults = edge.dispatcher.session_defaults(seen, deadline).await;
+        for (name, value) in defaults.map_err(fatal)? {
+            settings.entry(name.to_owned()).or_insert(value);
+        }
         let client = Client {
             admission: Arc::clone(&self.admission),
             caller,

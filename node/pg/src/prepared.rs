@@ -92,7 +92,8 @@ impl Prepared {
             values: chosen.map(|of| values::data_type(of.as_ref()?)).collect(),
             declared: self.declared.clone(),
         };
-        session.describe(&self.text, &chosen).await
+        let described = session.describe(&self.text, &chosen).await?;
+        Ok(session.for_client(described).await)
     }
 
     /// Returns true if the statement now has other columns than the client was told.

@@ -52,14 +52,6 @@ struct Column {
     /// Object id and modifier of PostgreSQL's type, if they do not follow from `data_type`.
     pg_type: Option<u32>,
     pg_modifier: Option<i32>,
-    /// True if the values come from a column that was declared as JSON.
-    is_json: bool,
-}
-
-/// Returns the object id that clients see. They see a JSON column as `jsonb`, because programs for
-/// earlier releases may decode only this type.
-fn seen(pg_type: Option<u32>) -> Option<u32> {
-    pg_type.filter(|oid| *oid != Type::JSON.oid())
 }
 
 impl From<SchemaField> for Column {
@@ -67,9 +59,8 @@ impl From<SchemaField> for Column {
         Column {
             name: column.name,
             data_type: column.data_type.column_type(),
-            pg_type: seen(column.pg_type),
+            pg_type: column.pg_type,
             pg_modifier: column.pg_modifier,
-            is_json: column.pg_type == Some(Type::JSON.oid()),
         }
     }
 }
@@ -78,9 +69,8 @@ impl From<ResultColumn> for Column {
     fn from(column: ResultColumn) -> Column {
         Column {
             data_type: column.data_type,
-            pg_type: seen(column.pg_type),
+            pg_type: column.pg_type,
             pg_modifier: column.pg_modifier(),
-            is_json: column.pg_type == Some(Type::JSON.oid()),
             name: column.name,
         }
     }
@@ -267,11 +257,9 @@ impl ResultRows {
         }
     }
 
-    /// Gives JSON columns the type `json`, which the catalog has for them.
-    pub fn use_catalog_types(&mut self) {
-        for column in self.schema.iter_mut().filter(|column| column.is_json) {
-            column.pg_type = Some(Type::JSON.oid());
-        }
+    /// Returns the object ids of the columns' types, as in [`Described::pg_types`].
+    pub fn pg_types(&mut self) -> impl Iterator<Item = &mut Option<u32>> {
+        self.schema.iter_mut().map(|column| &mut column.pg_type)
     }
 
     /// Leaves out all columns except the first `count`.
@@ -377,14 +365,19 @@ pub type Shape = Vec<(String, u32)>;
 pub fn shape(described: &Described) -> Shape {
     let names = described.columns.iter().flatten().map(|(name, _)| name);
     let types = column_types(described).into_iter().flatten();
-    names.cloned().zip(types.map(|of| of.pg.oid())).collect()
+    // JSON can be sent as either type, so a prepared statement outlasts a change of `json_as_json`.
+    let oid = |of: ColumnType| match (of.data_type, of.pg) {
+        (DataType::Json, Type::JSON) => Type::JSONB.oid(),
+        (_, other) => other.oid(),
+    };
+    names.cloned().zip(types.map(oid)).collect()
 }
 
 /// Returns the types of a described statement's columns, or None if it returns no rows.
 fn column_types(described: &Described) -> Option<Vec<ColumnType>> {
     let columns = described.columns.as_ref()?.iter().enumerate();
     let types = columns.map(|(at, (_, data_type))| {
-        let pg_type = seen(described.pg_types.get(at).copied().flatten());
+        let pg_type = described.pg_types.get(at).copied().flatten();
         let modifier = described.pg_modifiers.get(at).copied().flatten();
         ColumnType::new(*data_type, pg_type).with_modifier(modifier)
     });

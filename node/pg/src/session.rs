@@ -1,9 +1,9 @@
 //! The session of one connection. It runs the client's statements through the same operations as
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
-mod described;
 mod events;
 mod fetch;
+mod json;
 mod own;
 mod read_only;
 mod workers;
@@ -66,8 +66,6 @@ pub struct Session {
     pub portals: Sizes,
     /// The socket of the connection, once the login is complete.
     pub socket: OnceLock<SocketWatch>,
-    /// The statement whose types the client has asked for last.
-    pub last_described: described::LastDescribed,
     /// The topics that the client listens to.
     listeners: Listeners,
     state: Mutex<SessionState>,
@@ -96,7 +94,6 @@ impl Session {
             portals: Sizes::new(memory.clone()),
             memory,
             socket: OnceLock::new(),
-            last_described: described::LastDescribed::default(),
             listeners: Listeners::default(),
             state: Mutex::new(SessionState::new(settings, seen)?),
         })
@@ -136,9 +133,10 @@ impl Session {
         Sent::new(text, parsed.await?)
     }
 
-    /// Parses and runs one statement.
+    /// Parses and runs one statement, whose columns are not described to the client.
     pub async fn run(&self, text: &str, params: Vec<Param>) -> PgWireResult<Outcome> {
-        self.run_sent(&self.parse(text).await?, params).await
+        let sent = self.parse(text).await?;
+        self.run_part(&sent, params, false).boxed().await
     }
 
     /// Same as [`Session::run`], for a query that must see the same state of the open transaction
@@ -155,7 +153,14 @@ impl Session {
         sent: &'a Sent<'_>,
         params: Vec<Param>,
     ) -> BoxFuture<'a, PgWireResult<Outcome>> {
-        Box::pin(self.run_part(sent, params, false))
+        Box::pin(async move {
+            let mut outcome = self.run_part(sent, params, false).await?;
+            if let Outcome::Rows(rows, _) = &mut outcome {
+                let mut state = self.state.lock().await;
+                json::tell(&mut state, rows.pg_types());
+            }
+            Ok(outcome)
+        })
     }
 
     async fn run_part(
@@ -293,10 +298,7 @@ impl Session {
         let mut state = self.state.lock().await;
         state.check(Some(&sent))?;
         match &sent.action {
-            Action::Service => {
-                self.last_described.set(text);
-                self.describe_in(&mut state, text, params).await.map_err(of)
-            }
+            Action::Service => self.describe_in(&mut state, text, params).await.map_err(of),
             Action::SetConfigAndLock(_, locks) => self
                 .describe_in(&mut state, locks, params)
                 .await

@@ -10,7 +10,7 @@ use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
 use sql::parse::SetConfigColumn;
-use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, timeout_ms};
+use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, switch, timeout_ms};
 use sql::statement::{Discarded, Isolation, SessionStatement, TransactionModes};
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
@@ -26,7 +26,7 @@ use super::named::NamedStatements;
 use super::results::{Outcome, ResultRows};
 use super::settings::{
     COPY_IN_PARTS, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SHOWN_COLUMNS, Settings,
-    check_size, is_custom, names, schemas, switch,
+    check_size, is_custom, names, schemas,
 };
 use super::statement::Sent;
 use super::temporary::ClientTables;
@@ -66,6 +66,8 @@ pub struct SessionState {
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
     pub continues_statement: bool,
+    /// True once a JSON column has been described to the client as `jsonb`.
+    pub was_told_jsonb: bool,
     /// The trace of the latest statement.
     pub traceparent: Option<TraceParent>,
 }
@@ -179,6 +181,7 @@ impl SessionState {
             numbers: Vec::new(),
             seen,
             continues_statement: false,
+            was_told_jsonb: false,
             traceparent: None,
         };
         state.reset_all()?;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql::settings::{DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
+use sql::settings::{
+    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, SETTINGS as FIXED, switch,
+};
 use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
@@ -59,6 +61,7 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (DEFAULT_READ_ONLY, "on"),
     (INTERVAL_STYLE, ISO_8601),
     (INTERVAL_STYLE, VERBOSE),
+    (JSON_AS_JSON, "on"),
 ];
 
 /// The columns in the result of SHOW ALL.
@@ -161,13 +164,15 @@ impl Settings {
 
     /// Returns the value of a setting. Returns INVALID_PARAMETER for an unknown one.
     pub fn get(&self, name: &str) -> Result<String> {
-        let mut defaults = FIXED.iter().chain(DEFAULTS);
-        let default = defaults.find(|(known, _)| *known == name);
-        match (self.0.get(name), default) {
-            (Some(value), _) => Ok(value.to_string()),
-            (None, Some((_, value))) => Ok((*value).to_owned()),
-            (None, None) => Err(sql::settings::unknown(name)),
+        match self.0.get(name) {
+            Some(value) => Ok(value.to_string()),
+            None => sql::settings::value(name, None).ok_or_else(|| sql::settings::unknown(name)),
         }
+    }
+
+    /// Returns true if the client sees JSON columns as `json`.
+    pub fn has_json_as_json(&self) -> bool {
+        self.0.contains_key(JSON_AS_JSON)
     }
 
     /// Returns the settings that the client has set and not reset.
@@ -241,15 +246,6 @@ fn is_same(name: &str, fixed: &str, value: &str) -> bool {
         || Isolation::named(&value).is_some_and(|level| level.name() == fixed)
         || (switch(fixed).is_some() && switch(fixed) == switch(&value))
         || others.is_some_and(|(_, others)| others.contains(&value.replace(", ", ",").as_str()))
-}
-
-/// Parses a boolean setting, such as `on` or `false`.
-pub fn switch(value: &str) -> Option<bool> {
-    match value.to_ascii_lowercase().as_str() {
-        "on" | "true" | "t" | "yes" | "y" | "1" => Some(true),
-        "off" | "false" | "f" | "no" | "n" | "0" => Some(false),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl Summary {
 fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>, Vec<u8>)> {
     use Kind::*;
     let value = match kind {
-        Meta if key != meta::default_isolation() => return None,
+        Meta if key != meta::default_isolation() && key != meta::json_as_json() => return None,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
         | Row | Index | UniqueIndex | RowTime | MessageLimit | Cron | CronTime | Queue

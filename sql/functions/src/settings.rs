@@ -6,7 +6,9 @@ use sql_syntax::unsupported;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::time_zone;
-pub use sql_syntax::names::DEFAULT_ISOLATION;
+use crate::values::datetime::zone_data::ZoneData;
+pub use sql_syntax::names::{DEFAULT_ISOLATION, JSON_AS_JSON};
+pub use sql_syntax::parse::switch;
 
 /// The setting that limits the time of each statement.
 pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
@@ -22,7 +24,8 @@ const TIME_UNITS: [(&str, u32); 5] = [
 ];
 
 /// Settings that clients cannot set freely, as names in lower case with their default values. Most
-/// accept no other value. The time zone, `intervalstyle` and the transaction modes do.
+/// accept no other value. The time zone, `intervalstyle`, [`JSON_AS_JSON`] and the transaction
+/// modes do.
 pub const SETTINGS: &[(&str, &str)] = &[
     ("array_nulls", "on"),
     ("bytea_output", "hex"),
@@ -36,6 +39,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("integer_datetimes", "on"),
     ("intervalstyle", "postgres"),
     ("is_superuser", "off"),
+    (JSON_AS_JSON, "off"),
     ("lc_collate", "C"),
     ("lc_ctype", "C"),
     ("max_identifier_length", "63"),
@@ -47,6 +51,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("session_authorization", "default"),
     ("standard_conforming_strings", "on"),
     ("timezone", "UTC"),
+    ("timezone_version", ZoneData::Current.name()),
     ("transaction_deferrable", "off"),
     ("transaction_isolation", "repeatable read"),
     ("transaction_read_only", "off"),
@@ -84,6 +89,7 @@ pub fn value(name: &str, changed: Option<&BTreeMap<String, String>>) -> Option<S
     let (name, value) = settings.find(|(known, _)| *known == name)?;
     Some(match *name {
         "timezone" => time_zone::name(),
+        "timezone_version" => ZoneData::in_use().name().to_owned(),
         _ => (*value).to_owned(),
     })
 }

@@ -21,6 +21,7 @@ mod messages;
 mod prepared;
 mod rows;
 mod schema;
+mod session_defaults;
 mod show;
 mod transaction;
 mod unchanged;
@@ -63,12 +64,12 @@ use self::schema::{
     alter, comments, create_as, indexes, namespaces, policies, reindex, sequences, stale_indexes,
     tables, views,
 };
+pub use self::session_defaults::{default_isolation, session_defaults};
 pub use self::transaction::deferred::DeferredReference;
-pub use self::transaction::isolation::default_isolation;
 pub use self::transaction::loaded_rows::LoadedRows;
 pub use self::transaction::loads::{Ahead, Load};
 pub use self::transaction::{Mark, Spill, SpillSpace, Transaction, after_rollback, overlay};
-use self::transaction::{isolation, lock_table, locking, set_constraints};
+use self::transaction::{lock_table, locking, set_constraints};
 use self::user_types::{composite_types, domains, enum_types, type_cascade};
 pub use self::writes::insert::steps_min;
 use self::writes::returning::shows_query;
@@ -222,7 +223,7 @@ impl Planner {
             Statement::DefineGroup(define) => queues::define(context, define),
             Statement::ResetGroup(reset) => groups::reset(context, reset),
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
-            Statement::SetDefaultIsolation(level) => isolation::set_default(context, *level),
+            Statement::SetSessionDefault(default) => session_defaults::set(context, *default),
             Statement::SetUserMaxBytes(bytes) => accounts::user_bytes::set_default(context, *bytes),
             Statement::DropGroup(drop) => groups::drop(context, drop),
             Statement::Select(_)

@@ -2,7 +2,6 @@
 //! planned on the state that the statements before it would leave.
 
 pub(super) mod deferred;
-pub(super) mod isolation;
 pub(super) mod loaded_rows;
 pub(super) mod loads;
 pub(super) mod lock_table;

@@ -12,8 +12,14 @@ pub const SYSTEM_NAMESPACE: &str = "system";
 /// The setting with the isolation level of new transactions.
 pub const DEFAULT_ISOLATION: &str = "default_transaction_isolation";
 
+/// The setting with which PostgreSQL clients see JSON columns as `json` instead of `jsonb`.
+pub const JSON_AS_JSON: &str = "json_as_json";
+
 /// Names of PostgreSQL's system columns, which other columns cannot have.
 pub const SYSTEM_COLUMNS: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "xmin"];
+
+/// Built-in types whose names users can give to their own types, as earlier releases allowed.
+pub const NOT_RESERVED: [&str; 3] = ["regconfig", "tsquery", "tsvector"];
 
 /// The functions that take or return the numbers of sequences.
 pub const SEQUENCE_FUNCTIONS: [&str; 4] = ["currval", "lastval", "nextval", "setval"];

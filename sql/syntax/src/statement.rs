@@ -60,6 +60,15 @@ pub use self::views::*;
 pub use self::with::*;
 use crate::names::QualifiedName;
 
+/// A setting with the value that new sessions get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionDefault {
+    /// `default_transaction_isolation`.
+    Isolation(Isolation),
+    /// `json_as_json`.
+    JsonAsJson(bool),
+}
+
 /// One statement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
@@ -224,8 +233,8 @@ pub enum Statement {
     DropTrigger(Box<DropTrigger>),
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
-    /// ALTER SYSTEM SET default_transaction_isolation.
-    SetDefaultIsolation(Isolation),
+    /// ALTER SYSTEM for a setting that sessions can change.
+    SetSessionDefault(SessionDefault),
     /// ALTER SYSTEM SET user_max_bytes, or RESET for `None`.
     SetUserMaxBytes(Option<u64>),
     /// BEGIN.

@@ -67,6 +67,11 @@ pub fn default_isolation() -> Vec<u8> {
     named("default_isolation")
 }
 
+/// The key of the default for `json_as_json`. Its value is a version, followed by `on` or `off`.
+pub fn json_as_json() -> Vec<u8> {
+    named("json_as_json")
+}
+
 /// The key of the last write to the rows with this storage id. Its value is a version with the log
 /// index of the write. The key is removed when all rows are removed as one range.
 pub fn last_write(table: TableId) -> Vec<u8> {

@@ -3,6 +3,7 @@
 
 use cluster_tests::Cluster;
 use cluster_tests::user::ROOT_PASSWORD;
+use futures::TryStreamExt;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, NoTls};
 
@@ -126,5 +127,70 @@ async fn the_statements_with_which_npgsql_resets_a_connection_work() {
                  SELECT pg_advisory_unlock_all(); DISCARD SEQUENCES; DISCARD TEMP";
     for statements in ["CREATE TEMP TABLE scratch (n INT)", reset].repeat(2) {
         client.batch_execute(statements).await.expect(statements);
+    }
+}
+
+/// Checks the setting, and the type of the column in descriptions and copies of the table `docs`.
+async fn assert_json_as_json(client: &Client, is_on: bool) {
+    let (setting, name) = if is_on {
+        ("on", "json")
+    } else {
+        ("off", "jsonb")
+    };
+    for query in [
+        "SHOW json_as_json",
+        "SELECT current_setting('json_as_json')",
+    ] {
+        assert_eq!(value(client, query).await, setting);
+    }
+    let row = client
+        .query_one("SELECT * FROM app.docs", &[])
+        .await
+        .unwrap();
+    assert_eq!(row.columns()[0].type_().name(), name);
+    assert_eq!(row.get::<_, serde_json::Value>(0), 42);
+    let parts = client.copy_out("COPY app.docs TO STDOUT BINARY").await;
+    let parts: Vec<_> = parts.unwrap().try_collect().await.unwrap();
+    assert_eq!(parts.concat().ends_with(b"\x0142\xff\xff"), !is_on);
+}
+
+#[tokio::test]
+async fn json_as_json_applies_to_a_session_or_the_system() {
+    let cluster = Cluster::start(3).await;
+    let client = root(&cluster, 1).await;
+    let create = "CREATE NAMESPACE app; CREATE TABLE app.docs (doc JSON);
+        INSERT INTO app.docs VALUES ('42')";
+    client.batch_execute(create).await.unwrap();
+    let prepared = client.prepare("SELECT * FROM app.docs").await.unwrap();
+    for (statement, is_on, is_default) in [
+        ("SET json_as_json = true", true, false),
+        ("RESET json_as_json", false, false),
+        ("ALTER SYSTEM SET json_as_json = on", false, true),
+        ("ALTER SYSTEM RESET json_as_json", false, false),
+    ] {
+        client.batch_execute(statement).await.expect(statement);
+        assert_json_as_json(&client, is_on).await;
+        assert_json_as_json(&root(&cluster, 1).await, is_default).await;
+        let option = format!("-c json_as_json={}", !is_default);
+        assert_json_as_json(&connect(&cluster, &option).await.unwrap(), !is_default).await;
+        let row = client.query_one(&prepared, &[]).await.expect(statement);
+        assert_eq!(row.get::<_, serde_json::Value>(0), 42);
+    }
+    for invalid in ["SET json_as_json = 2", "ALTER SYSTEM SET json_as_json = 2"] {
+        client.batch_execute(invalid).await.expect_err(invalid);
+    }
+}
+
+#[tokio::test]
+async fn the_version_of_the_time_zones_can_only_be_read() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 0).await;
+    let set = "SET timezone_version = '2025b'";
+    client.batch_execute(set).await.unwrap_err();
+    for query in [
+        "SHOW timezone_version",
+        "SELECT current_setting('timezone_version')",
+    ] {
+        assert_eq!(value(&client, query).await, "2026f");
     }
 }

@@ -216,11 +216,7 @@ impl Source {
         };
         match outcome {
             Outcome::Rows(mut result, _) => {
-                // A copy does not name its types. Clients take them from the description of the
-                // query if they have asked for it, and otherwise from the catalog.
-                if !matches!(&*self, Source::Query(text) if session.last_described.is(text)) {
-                    result.use_catalog_types();
-                }
+                session.choose_copied_types(&mut result).await;
                 result.encoded("COPY", format, None)
             }
             Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => {

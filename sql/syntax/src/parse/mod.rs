@@ -68,6 +68,7 @@ mod short_forms;
 pub mod split;
 mod steps;
 mod subscripts;
+mod system;
 mod tables;
 mod temporary;
 mod tokens;
@@ -101,6 +102,7 @@ pub use split::split;
 use sqlparser::ast::Query;
 use sqlparser::keywords::Keyword::{CREATE, EXTENSION};
 use sqlparser::tokenizer::Location;
+pub use system::switch;
 use tokens::{Tokens, keyword};
 pub use trace_comment::split_traced;
 use types::limits::STATEMENTS_MAX;
@@ -405,11 +407,11 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
         no_effect::alter_namespace(tokens)
     } else if tokens.take_words(&["SYSTEM"]) {
-        transactions::alter_system(tokens)
+        system::alter(tokens)
     } else if tokens.take_words(&["DATABASE"]) {
         // A cluster has one database, which clients can reach under any name.
         tokens.name("a database")?;
-        transactions::default_isolation(tokens)
+        system::session_default(tokens)
     } else {
         Err(tokens.expected(
             "TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, SCHEDULE, CONSUMER GROUP or USER",

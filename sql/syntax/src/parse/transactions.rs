@@ -4,7 +4,6 @@ use sqlparser::tokenizer::Token;
 use types::Result;
 
 use super::tokens::Tokens;
-use crate::names::DEFAULT_ISOLATION;
 use crate::statement::{Isolation, Statement, TransactionModes};
 
 pub(super) fn begin(tokens: &mut Tokens<'_>, word: &str) -> Result<Statement> {
@@ -49,45 +48,6 @@ fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
     } else {
         let message = "the isolation levels are READ COMMITTED, REPEATABLE READ and SERIALIZABLE";
         Err(tokens.error(message))
-    }
-}
-
-/// Parses the rest of ALTER SYSTEM.
-pub(super) fn alter_system(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    if tokens.take_words(&["RESET", "USER_MAX_BYTES"]) {
-        return Ok(Statement::SetUserMaxBytes(None));
-    }
-    if !tokens.take_words(&["SET", "USER_MAX_BYTES"]) {
-        return default_isolation(tokens);
-    }
-    if !tokens.take(&Token::Eq) {
-        tokens.expect_words(&["TO"])?;
-    }
-    let is_set = !tokens.take_words(&["DEFAULT"]);
-    let bytes = is_set.then(|| tokens.number("a number of bytes"));
-    Ok(Statement::SetUserMaxBytes(bytes.transpose()?))
-}
-
-/// Parses the change of the default isolation level in ALTER SYSTEM and ALTER DATABASE.
-pub(super) fn default_isolation(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    let name = DEFAULT_ISOLATION.to_ascii_uppercase();
-    let reset = Statement::SetDefaultIsolation(Isolation::default());
-    if tokens.take_words(&["RESET", &name]) {
-        return Ok(reset);
-    }
-    tokens.expect_words(&["SET", &name])?;
-    if !tokens.take(&Token::Eq) {
-        tokens.expect_words(&["TO"])?;
-    }
-    if tokens.take_words(&["DEFAULT"]) {
-        return Ok(reset);
-    }
-    match Isolation::named(&tokens.name_or_string_any("an isolation level")?) {
-        Some(Isolation::Serializable) | None => Err(tokens.error(&format!(
-            "invalid value for parameter \"{DEFAULT_ISOLATION}\": it can only be 'repeatable read' \
-             or 'read committed'"
-        ))),
-        Some(level) => Ok(Statement::SetDefaultIsolation(level)),
     }
 }
 

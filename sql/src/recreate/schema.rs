@@ -7,6 +7,7 @@ use sql_catalog::failure::Result;
 use sql_functions::values::cast::column_type;
 use sql_query::definitions::names::{FullName, identifier, identifiers, literal, missing};
 use sql_query::{access_level, column_default, index_keys, is_internal_index};
+use sql_syntax::names::NOT_RESERVED;
 use sql_syntax::parse::rename_sequences;
 use types::ids::{ColumnId, TypeId};
 use types::schema::{Column, DefaultExpr, Index, Table, Topic};
@@ -155,7 +156,7 @@ impl Objects<'_> {
     fn column(&self, column: &Column) -> Result<String> {
         let user_type = column.user_type().and_then(|of| self.types.get(&of.id()));
         let of = user_type.map_or_else(
-            || column_type(column),
+            || built_in_type(column),
             |(name, _)| name.to_string() + &sql_functions::values::enums::brackets(column),
         );
         let mut text = format!("{} {of}", identifier(&column.name));
@@ -269,7 +270,7 @@ fn create_type(
 ) -> String {
     let type_name = |id: Option<TypeId>, column: &Column| match id.and_then(|id| types.get(&id)) {
         Some((name, _)) => name.to_string(),
-        None => column_type(column),
+        None => built_in_type(column),
     };
     let domain = match of {
         UserType::Enum(of) => {
@@ -329,4 +330,14 @@ fn with(options: &[String]) -> String {
 pub fn column_names(table: &Table, columns: &[ColumnId]) -> String {
     let columns = columns.iter().filter_map(|id| table.column(*id));
     identifiers(columns.map(|column| column.name.as_str()))
+}
+
+/// Returns the type of a column, written so that no user's type can hide it.
+fn built_in_type(column: &Column) -> String {
+    let text = column_type(column);
+    let name = text.trim_end_matches("[]").to_ascii_lowercase();
+    match NOT_RESERVED.contains(&name.as_str()) {
+        true => format!("pg_catalog.{text}"),
+        false => text,
+    }
 }

@@ -107,13 +107,17 @@ fn attribute(
     definition: &AttributeDefinition,
 ) -> Result<Attribute> {
     let declared = &definition.column;
+    let written = declared.type_name.as_ref();
+    let (data_type, name) = type_users::resolve(context, declared.data_type, written, |other| {
+        other.id() != of.id
+    })?;
     // A build that does not know the type of a field cannot read the record.
-    let apply_version = declared.data_type.apply_version();
+    let apply_version = data_type.apply_version();
     if apply_version > Feature::Composites.version() {
         draft.require_version(apply_version);
     }
     let mut user_type = None;
-    if let Some(name) = &declared.type_name {
+    if let Some(name) = name {
         let found = type_users::of_column(context, name)?;
         let id = found.record.definition.id();
         if id == of.id {
@@ -131,10 +135,11 @@ fn attribute(
             has_own_name: declared.has_own_name,
             length: declared.length,
             second_digits: declared.second_digits,
-            ..column_of(declared.data_type)
+            ..column_of(data_type)
         },
         user_type,
-        is_array: definition.is_array,
+        // The data type of a built-in type already says that it is an array.
+        is_array: definition.is_array && name == written,
     })
 }
 

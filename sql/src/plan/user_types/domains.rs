@@ -25,7 +25,7 @@ use types::{Error, ErrorCode, Feature, SqlState};
 use super::enum_types::{self, described};
 use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
-    check_new_type, find, no_type, of_column, put_new, touch_type, unsupported,
+    check_new_type, find, no_type, of_column, put_new, resolve, touch_type, unsupported,
 };
 use crate::limits::CHECKS_MAX;
 use crate::plan::context::{Context, failed, invalid};
@@ -40,6 +40,15 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateDomain) -> R
     let namespace = check_new_type(context, &create.name)?;
     let mut draft = Draft::default();
     let mut declared = create.value.clone();
+    let is_array = matches!(declared.data_type, DataType::Array(_));
+    let is_usable = |of: &UserType| !is_array && matches!(of, UserType::Composite(_));
+    let (data_type, name) = resolve(
+        context,
+        declared.data_type,
+        create.value.type_name.as_ref(),
+        is_usable,
+    )?;
+    (declared.data_type, declared.type_name) = (data_type, name.cloned());
     let composite = composite_base(context, &mut draft, &declared)?;
     if composite.is_some() {
         (declared.data_type, declared.type_name) = (DataType::Text, None);

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use sql_syntax::names::QualifiedName;
+use sql_syntax::names::{NOT_RESERVED, QualifiedName, last_part};
 use sql_syntax::parse;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit};
@@ -20,10 +20,6 @@ use types::value::DataType;
 const BUILT_IN: [&str; 8] = [
     "bpchar", "char", "decimal", "float", "jsonpath", "name", "oid", "xid",
 ];
-
-/// Built-in types whose names users can give to their own types, as earlier releases allowed. Such
-/// a type must then be written with its namespace.
-pub(super) const NOT_RESERVED: [&str; 3] = ["regconfig", "tsquery", "tsvector"];
 
 /// Returns true for a name that means a built-in type if it has no namespace.
 pub(super) fn is_built_in(name: &str) -> bool {
@@ -59,6 +55,15 @@ pub(in crate::plan) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
 /// Returns true if an expression names a user-defined type.
 pub(in crate::plan) fn names_user_type(expr: &Expr) -> bool {
     contains(expr, &mut |part: &Expr| cast_type(part).is_some())
+}
+
+/// Returns true if the text of an expression calls `to_tsvector`.
+pub(super) fn calls_to_tsvector(text: &str) -> bool {
+    let mut is_call = |expr: &Expr| match expr {
+        Expr::Function(call) => last_part(&call.name).is_some_and(|name| name == "to_tsvector"),
+        _ => false,
+    };
+    parse::expression(text).is_ok_and(|expr| contains(&expr, &mut is_call))
 }
 
 /// Returns true if the definition of a table names a user-defined type without its namespace.

@@ -11,7 +11,7 @@ use sql_catalog::unexpected::Reason;
 use sql_functions::postgres::quote_ident;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts::TypeNames;
-use sql_syntax::names::{self, QualifiedName, check_new_dotted};
+use sql_syntax::names::{self, NOT_RESERVED, QualifiedName, check_new_dotted};
 use sql_syntax::visitors::{visit_expressions, visit_expressions_mut};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType as SqlType, Expr, Ident, ObjectNamePart, Query, TypedString,
@@ -21,10 +21,10 @@ use types::ids::TableId;
 use types::opaque::{OpaqueType, vector};
 use types::schema::{Column, Namespace, Table};
 use types::user_type::{TypeRecord, UserType};
-use types::value::DataType;
+use types::value::{DataType, ElementType};
 use types::{Error, SqlState};
 
-use super::type_texts::{NOT_RESERVED, cast_type, is_built_in, named_types};
+use super::type_texts::{calls_to_tsvector, cast_type, is_built_in, named_types};
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, json, touch};
 
@@ -119,13 +119,14 @@ fn add_namespace(context: &Context<'_>, of: &mut SqlType, home: Option<&str>) ->
         _ => return Ok(()),
     };
     let written = QualifiedName::of(name);
-    let Some(written) = written.filter(|of| of.namespace.is_none() && !is_built_in(&of.name))
-    else {
+    // Of the built-in types, a cast lets a user's type hide only REGCONFIG.
+    let is_free = |name: &str| !is_built_in(name) || name == "regconfig";
+    let Some(written) = written.filter(|of| of.namespace.is_none() && is_free(&of.name)) else {
         return Ok(());
     };
     if let Some(found) = find_selected(context, &written)? {
         let namespace = found.record.definition.namespace();
-        if home != Some(namespace) {
+        if home != Some(namespace) || is_built_in(&written.name) {
             let ident = match quote_ident(namespace) == namespace {
                 true => Ident::new(namespace),
                 false => Ident::with_quote('"', namespace),
@@ -238,6 +239,32 @@ pub(super) fn containing_type(
     Ok(user.map(|user| format!("type {}", user.definition.qualified_name())))
 }
 
+/// Decides whether a name from [`NOT_RESERVED`] means the built-in type or a user's type, which
+/// hides it if `is_usable` holds. Returns the data type, and the name only for a user's type. Other
+/// declarations stay as they are.
+pub(super) fn resolve<'a>(
+    context: &Context<'_>,
+    declared: DataType,
+    name: Option<&'a QualifiedName>,
+    is_usable: impl Fn(&UserType) -> bool,
+) -> Result<(DataType, Option<&'a QualifiedName>)> {
+    let is_open = |name: &&QualifiedName| {
+        name.namespace.is_none() && NOT_RESERVED.contains(&name.name.as_str())
+    };
+    let Some(open) = name.filter(is_open) else {
+        return Ok((declared, name));
+    };
+    if !find_selected(context, open)?.is_some_and(|found| is_usable(&found.record.definition)) {
+        return Ok((declared, None));
+    }
+    Ok(match (declared, ElementType::try_from(DataType::Text)) {
+        (DataType::Array(of), Ok(text)) => {
+            (DataType::Array(text.with_dimensions(of.dimensions())), name)
+        }
+        _ => (DataType::Enum, name),
+    })
+}
+
 /// Gives a column the enum type or domain with this name. Does nothing if `name` is `None`, as it
 /// is for built-in types.
 ///
@@ -248,6 +275,13 @@ pub(in crate::plan) fn set_type(
     column: &mut Column,
     name: Option<&QualifiedName>,
 ) -> Result<()> {
+    let is_usable = |of: &UserType| match column.data_type {
+        _ if column.generated.as_deref().is_some_and(calls_to_tsvector) => false,
+        DataType::Array(_) => matches!(of, UserType::Enum(_)),
+        _ => !is_composite(of),
+    };
+    let (data_type, name) = resolve(context, column.data_type, name, is_usable)?;
+    column.data_type = data_type;
     // VECTOR belongs to an extension. It can have any namespace, and a user's type hides it.
     let vector = DataType::Opaque(OpaqueType::VECTOR);
     let unqualified = QualifiedName {

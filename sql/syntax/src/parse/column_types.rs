@@ -11,7 +11,7 @@ use types::{Result, SqlState};
 use super::clauses::collation;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::array_names;
-use crate::names::QualifiedName;
+use crate::names::{NOT_RESERVED, QualifiedName};
 use crate::unsupported;
 
 /// The precisions n for which FLOAT(n) is a DOUBLE, as in PostgreSQL. With a smaller n it is a
@@ -41,6 +41,7 @@ pub(super) struct ColumnType {
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or INTERVAL(n).
     pub second_digits: Option<u8>,
     /// The name of a type that is not built in. `data_type` is then `Enum`, or an array of TEXT.
+    /// An unqualified name from [`NOT_RESERVED`] is here too, with its built-in `data_type`.
     pub type_name: Option<QualifiedName>,
 }
 
@@ -116,9 +117,9 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
         return Err(unsupported(message, at));
     }
     // An array of an enum type has the data type TEXT[]; `type_name` names the enum type.
-    let of = ElementType::try_from(match element.type_name {
-        Some(_) => DataType::Text,
-        None => element.data_type,
+    let of = ElementType::try_from(match element.data_type {
+        DataType::Enum => DataType::Text,
+        other => other,
     });
     let of = of.map_err(|error| invalid(&error.to_string(), at))?;
     Ok(ColumnType {
@@ -160,7 +161,8 @@ fn dimension(tokens: &mut Tokens<'_>) -> Result<bool> {
 
 fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     // Built-in types can be qualified, as in `pg_catalog.int4`.
-    if tokens.take_words(&["PG_CATALOG"]) && !tokens.take(&Token::Period) {
+    let is_qualified = tokens.take_words(&["PG_CATALOG"]);
+    if is_qualified && !tokens.take(&Token::Period) {
         tokens.step_back();
     }
     let word = tokens.name_or_string_any("a type")?.to_ascii_uppercase();
@@ -219,8 +221,14 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
             "{word}(n) is not supported, because the length would not be checked; write {word}"
         )));
     }
+    let name = word.to_ascii_lowercase();
+    let may_be_hidden = !is_qualified && NOT_RESERVED.contains(&name.as_str());
     Ok(ColumnType {
         is_jsonb: word == "JSONB",
+        type_name: may_be_hidden.then_some(QualifiedName {
+            namespace: None,
+            name,
+        }),
         has_own_name: word == "JSON",
         ..data_type.into()
     })

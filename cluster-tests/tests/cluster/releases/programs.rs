@@ -5,6 +5,8 @@
 mod of_5024a059;
 #[path = "../../../releases/f516a101/programs/program.rs"]
 mod of_f516a101;
+#[path = "../../../releases/5024a059/programs/tools.rs"]
+mod tools_of_5024a059;
 
 use std::fs;
 
@@ -12,6 +14,7 @@ use cluster_tests::{Cluster, ROOT_PASSWORD};
 use tokio::process::Command;
 
 use super::releases_with;
+use crate::postgres::clients;
 use crate::sdk::{interpreter, root, run_with, run_with_cluster};
 
 #[tokio::test]
@@ -19,6 +22,15 @@ async fn rust_of_5024a059() {
     let cluster = Cluster::start(3).await;
     let done = of_5024a059::run(&cluster.urls(), ROOT_PASSWORD).await;
     done.unwrap();
+}
+
+#[tokio::test]
+async fn tools_of_5024a059() {
+    let cluster = Cluster::start(3).await;
+    let connect = || clients::root(&cluster, 1);
+    tools_of_5024a059::import(&connect().await, cluster.duet_command(&[])).await;
+    tools_of_5024a059::own_types(&connect().await).await;
+    tools_of_5024a059::copy_json([connect().await, connect().await]).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,66 @@
+//! Programs for the command line and the PostgreSQL port of 5024a059. They must keep working, so
+//! never change them.
+
+use futures::TryStreamExt;
+use serde_json::{Value, json};
+use tokio::process::Command;
+use tokio_postgres::Client;
+use tokio_postgres::binary_copy::BinaryCopyOutStream;
+use tokio_postgres::types::Type;
+
+/// Imports times that are written as numbers, and an empty row. `duet` has no arguments yet.
+pub async fn import(client: &Client, mut duet: Command) {
+    let create = "CREATE NAMESPACE sheets;
+        CREATE TABLE sheets.laps (id INT, took INTERVAL, day DATE, note TEXT)";
+    client.batch_execute(create).await.unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "id,took,day,note\n1,90,240402,a\n,,,\n").unwrap();
+    duet.args(["import", "sheets.laps", "--from"])
+        .arg(file.path());
+    let output = duet.output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let query = "SELECT took::text || ' ' || day::text FROM sheets.laps ORDER BY id";
+    let rows = client.query(query, &[]).await.unwrap();
+    let rows: Vec<Option<&str>> = rows.iter().map(|row| row.get(0)).collect();
+    assert_eq!(rows, [Some("00:01:30 2024-04-02"), None]);
+}
+
+/// Uses its own types in the place of those of text search.
+pub async fn own_types(client: &Client) {
+    for statement in [
+        "CREATE NAMESPACE shims",
+        "SET search_path = shims",
+        "CREATE DOMAIN tsvector AS TEXT",
+        "CREATE DOMAIN tsquery AS TEXT",
+        "CREATE TYPE regconfig AS ENUM ('german')",
+        "CREATE TABLE pages (words tsvector, config regconfig DEFAULT 'german'::regconfig)",
+        "ALTER TABLE pages ADD COLUMN wanted tsquery",
+        "INSERT INTO pages (words, wanted) VALUES ('the fat cat', 'a cat')",
+    ] {
+        client.batch_execute(statement).await.expect(statement);
+    }
+    let query = "SELECT words, wanted, config::text FROM pages";
+    let row = client.query_one(query, &[]).await.unwrap();
+    let texts: [&str; 3] = [row.get(0), row.get(1), row.get(2)];
+    assert_eq!(texts, ["the fat cat", "a cat", "german"]);
+}
+
+/// Decodes binary copies with the type that another query has shown. `clients` are new sessions.
+pub async fn copy_json(clients: [Client; 2]) {
+    let create = "CREATE NAMESPACE copies; CREATE TABLE copies.docs (doc JSON);
+        INSERT INTO copies.docs VALUES ('[1]')";
+    clients[0].batch_execute(create).await.unwrap();
+    let probe = "SELECT * FROM copies.docs LIMIT 0";
+    let described = clients[0].prepare(probe).await.unwrap();
+    assert_eq!(described.columns()[0].type_(), &Type::JSONB);
+    clients[1].simple_query(probe).await.unwrap();
+    for client in clients {
+        for source in ["copies.docs", "(SELECT doc FROM copies.docs)"] {
+            let copy = format!("COPY {source} TO STDOUT BINARY");
+            let data = client.copy_out(&copy).await.unwrap();
+            let rows = BinaryCopyOutStream::new(data, &[Type::JSONB]);
+            let rows: Vec<_> = rows.try_collect().await.unwrap();
+            assert_eq!(rows[0].get::<Value>(0), json!([1]));
+        }
+    }
+}

@@ -37,6 +37,7 @@ states! {
     StringTooLong = "22001",
     NumberOutOfRange = "22003",
     NullNotAllowed = "22004",
+    ErrorInAssignment = "22005",
     InvalidDatetimeFormat = "22007",
     DatetimeOverflow = "22008",
     InvalidZoneOffset = "22009",

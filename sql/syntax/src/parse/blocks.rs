@@ -275,12 +275,12 @@ impl BlockParser<'_> {
 
     /// Checks that a statement can assign to this variable.
     fn check_target(&self, name: &str, at: Location) -> Result<()> {
-        let problem = match self.variables.iter().rfind(|(of, _)| of == name) {
+        let (problem, state) = match self.variables.iter().rfind(|(of, _)| of == name) {
             Some((_, false)) => return Ok(()),
-            Some((_, true)) => "is declared CONSTANT",
-            None => "is not a known variable",
+            Some((_, true)) => ("is declared CONSTANT", types::SqlState::ErrorInAssignment),
+            None => ("is not a known variable", types::SqlState::SyntaxError),
         };
-        Err(invalid(&format!("\"{name}\" {problem}"), at))
+        Err(invalid(&format!("\"{name}\" {problem}"), at).with_state(state))
     }
 
     fn count_one(&mut self) -> Result<()> {

@@ -89,7 +89,7 @@ pub fn clear(batch: &mut Batch, at: ApplyContext, command: &ClearTopic) -> stora
         raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
         removal::clear(batch, at, command.topic_id, partition)?;
     }
-    clear_steps(batch, command.topic_id)
+    clear_steps(batch, at, command.topic_id)
 }
 
 /// Removes the messages of a partition below an offset. Does nothing if the floor has changed since

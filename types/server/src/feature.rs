@@ -171,6 +171,8 @@ features! {
     /// `Reset` keeps the steps and cancels of unfinished messages, and a signal prefers the message
     /// that waits for it.
     KeptSteps = 13,
+    /// `ClearTopic` keeps the steps of the messages whose leases go on.
+    LeasedSteps = 13,
     /// `ArrangeGroup` keeps the first message of each key and the position of a reset, and adds no
     /// finished messages.
     KeptPlaces = 13,

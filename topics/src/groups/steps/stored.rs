@@ -9,12 +9,13 @@ use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read, Result};
 use types::ids::{Offset, TopicId};
 use types::steps::Step;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
-use crate::fetch;
 use crate::groups::queue::records::Place;
 use crate::groups::record::{self, Cursor};
+use crate::groups::segment::Segment;
 use crate::limits::{SIGNALS_MAX, SIGNALS_MAX_BYTES, STEPS_MAX, STEPS_MAX_BYTES};
+use crate::{ApplyContext, fetch};
 
 /// Size of a message's results from which its records are removed as a range, without reading them.
 /// Smaller ones are removed one by one, because each deleted range slows down later reads.
@@ -250,22 +251,46 @@ pub fn forget_under(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
     record::forget_kinds(batch, &keys::steps::KINDS, prefix)
 }
 
-/// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed.
-pub fn clear(batch: &mut Batch, topic: TopicId) -> Result<()> {
+/// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed. The leases of a
+/// group without options go on, so their steps stay, and cannot commit a second time.
+pub fn clear(batch: &mut Batch, at: ApplyContext, topic: TopicId) -> Result<()> {
+    let keeps_leased = Feature::LeasedSteps.is_in(at.apply_version);
     let cursors = keys::topics::topic_prefix(Kind::Cursor, topic);
-    let mut counting = Vec::new();
-    for pair in under(batch, &cursors) {
-        let (key, stored) = pair?;
-        let cursor: Cursor = record::decode(&key, &stored)?;
+    for (key, stored) in under(batch, &cursors).collect::<Result<Vec<_>>>()? {
+        let mut cursor: Cursor = record::decode(&key, &stored)?;
         if cursor.with_steps > 0 {
-            counting.push((key, cursor));
+            cursor.with_steps = match keeps_leased {
+                true => cursor
+                    .with_steps
+                    .saturating_sub(forget_unleased(batch, &key)?),
+                false => 0,
+            };
+            record::store(batch, key, &cursor);
+        } else if keeps_leased {
+            forget_under(batch, &key)?;
         }
     }
-    for (key, mut cursor) in counting {
-        cursor.with_steps = 0;
-        record::store(batch, key, &cursor);
+    match keeps_leased {
+        true => Ok(()),
+        false => forget_under(batch, &cursors),
     }
-    forget_under(batch, &cursors)
+}
+
+/// Same as [`forget_range`], for the messages without a lease in the partition of a cursor's key.
+fn forget_unleased(batch: &mut Batch, cursor: &[u8]) -> Result<u64> {
+    let mut fields = Fields::of(cursor);
+    let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
+    let place = (topic, &*group, partition);
+    let segments = [&Kind::Segment.prefix()[..], Fields::of(cursor).rest()].concat();
+    let (mut count, mut from) = (0, 0);
+    for (key, stored) in under(batch, &segments).collect::<Result<Vec<_>>>()? {
+        let segment = Segment::decode(&key, &stored)?;
+        if segment.state.lease().is_some() {
+            count += forget_range(batch, place, from..segment.start)?;
+            from = segment.end;
+        }
+    }
+    Ok(count + forget_range(batch, place, from..Offset::MAX)?)
 }
 
 #[cfg(test)]

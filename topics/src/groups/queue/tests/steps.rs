@@ -233,7 +233,7 @@ fn a_step_needs_an_offset_while_its_lease_holds_several_messages() {
 
 #[test]
 fn steps_end_with_their_message_on_every_path() {
-    let ends: [fn(&mut Queue, &Grant); 7] = [
+    let ends: [fn(&mut Queue, &Grant); 8] = [
         |queue, grant| {
             let mut upto = of(grant);
             upto.upto_offset = Some(0);
@@ -243,7 +243,15 @@ fn steps_end_with_their_message_on_every_path() {
             queue.nack(reject(grant)).unwrap();
         },
         |queue, _| queue.reset(Position::Latest(true)),
-        |queue, _| queue.clear_topic(),
+        |queue, grant| {
+            queue.wait_ms(grant, 1_000);
+            queue.clear_topic();
+        },
+        |queue, _| {
+            queue.clear_topic();
+            queue.now += LEASE_MS;
+            queue.claim(1);
+        },
         |queue, _| queue.purge_kind("ann", Kind::Message),
         |queue, grant| {
             queue.wait_ms(grant, 1_000);

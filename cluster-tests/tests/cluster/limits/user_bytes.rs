@@ -42,6 +42,12 @@ async fn concurrent_writes_stop_at_the_limit(root: &User, ann: &User) {
     let codes = replies.iter().filter(|reply| reply.status != 200);
     assert_eq!(codes.map(Reply::code).collect::<Vec<_>>(), [TOO_LARGE; 7]);
     assert_eq!(open.sql("COMMIT").await.code(), TOO_LARGE);
+    let oversized = "INSERT INTO app.board VALUES (0, repeat('x', 17000000))".to_owned();
+    for (sql, reason) in [(note(50), "USER_MAX_BYTES"), (oversized, "SIZE_LIMIT")] {
+        let reply = ann.sql(&sql).await;
+        assert_eq!(reply.code(), TOO_LARGE);
+        assert_eq!(reply.body["error"]["reason"], reason);
+    }
 
     ann.ok("INSERT INTO app.board VALUES (1, repeat('x', 200000))")
         .await;

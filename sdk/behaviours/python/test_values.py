@@ -31,6 +31,23 @@ def test_a_list_of_objects_is_json(root):
     assert row == {"doc": values, "docs": values, "nested": ["text", values]}
 
 
+def test_an_older_node_takes_a_form_with_a_list(root, ns, tmp_path):
+    def older(path, body, forward):
+        if b"json_params" not in body:
+            return forward()
+        error = {"code": "INVALID_INPUT", "retryable": False, "maybe_applied": False}
+        error["message"] = 'invalid form: unknown part "json_params"; the parts are sql, params'
+        return Response(400, "application/json", [json.dumps({"error": error}).encode()])
+
+    root.sql("CREATE TABLE t (docs JSONB[], f FILE)")
+    (tmp_path / "f").write_text("content")
+    insert = f"INSERT INTO {ns}.t VALUES ($1, FILE('f')) RETURNING *"
+    with proxy(older) as url, Client(url) as proxied:
+        for db in [root, proxied]:
+            [row] = db.sql(insert, [[Json("s")]], files={"f": duetdb.Upload(tmp_path / "f")})
+            assert (row["docs"], root.download("t", row["f"])) == (["s"], b"content")
+
+
 @pytest.mark.parametrize("payload", ["full", "diff"])
 def test_a_job_gets_json_elements_unchanged(root, ns, payload):
     with_topic(root, ns, "docs JSONB[], grid JSONB[][]", payload)

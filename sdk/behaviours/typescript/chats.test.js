@@ -335,17 +335,8 @@ test("old_versions_of_ai_are_refused", async (t) => {
   // Without the package, the calls get as far as the missing table.
   assert.equal((await run("chat.mjs")).match(/does not exist/g).length, 3);
 
-  // Like the old versions, this one ignores `reset-step`.
   mkdirSync(join(cwd, "node_modules/ai"));
-  write("node_modules/ai/package.json", '{"type": "module", "exports": "./index.js"}');
-  write(
-    "node_modules/ai/index.js",
-    `export async function* readUIMessageStream({ stream }) {
-       const parts = [];
-       for await (const chunk of stream) if (chunk.type === "text-start") parts.push(chunk);
-       yield { parts };
-     }`,
-  );
+  write("node_modules/ai/package.json", '{"version": "7.0.8"}');
   const options = { bundle: true, format: "esm", absWorkingDir: cwd, outfile: "bundle.mjs" };
   await build({ ...options, entryPoints: ["chat.mjs"] });
   for (const name of ["chat.mjs", "bundle.mjs"]) {

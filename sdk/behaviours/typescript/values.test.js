@@ -17,6 +17,28 @@ describe("values", { concurrency: 3 }, () => {
     const converted = others.map((value) => ({ toJSON: () => value }));
     const elements = await root.sql("INSERT INTO t (many) VALUES ($1) RETURNING many", [converted]);
     assert.deepEqual(elements.rows, [{ many: others }]);
+    for (const files of [undefined, {}]) {
+      const insert = "INSERT INTO t (one) VALUES ($1) RETURNING one";
+      const stored = await root.sql(insert, [["1", converted]], { files });
+      assert.deepEqual(stored.rows, [{ one: ["1", others] }]);
+    }
+  });
+
+  test("an_older_node_takes_a_form_with_a_list", async (t) => {
+    const { root, ns } = await setUp();
+    await root.sql("CREATE TABLE t (docs JSONB[], f FILE)");
+    const { url } = await proxy(t, ({ body, response }) => {
+      if (!body.includes("json_params")) return;
+      const message = 'invalid form: unknown part "json_params"; the parts are sql, params';
+      const error = { message, code: "INVALID_INPUT", retryable: false, maybe_applied: false };
+      response.writeHead(400).end(JSON.stringify({ error }));
+    });
+    const insert = `INSERT INTO ${ns}.t VALUES ($1, FILE('f')) RETURNING docs`;
+    for (const db of [root, new Client(url)]) {
+      const files = { f: new Blob(["content"]) };
+      const { rows } = await db.sql(insert, [[{ toJSON: () => "s" }]], { files });
+      assert.deepEqual(rows, [{ docs: ["s"] }]);
+    }
   });
 
   test("a_job_gets_json_elements_unchanged", async () => {

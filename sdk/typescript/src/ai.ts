@@ -66,6 +66,8 @@ export class DuetChatTransport implements Transport {
   readonly #timeoutSeconds: number;
   /** The ids of the rows of this page's questions, by the ids that `useChat` gave them. */
   readonly #rowIds = new Map<string, string>();
+  /** By the id of a question's row: true if this page is known to have its attachment as a part. */
+  readonly #hasPart = new Map<string, boolean>();
   /** By the id of the chat. The answer may have been stored since. */
   readonly #unfinished = new Map<string, Unfinished>();
   /** The questions whose streams have not ended with a final answer. */
@@ -108,6 +110,10 @@ export class DuetChatTransport implements Transport {
     const [questions, answers] = await table.exchanges(last);
     const rows = questions.flatMap((question) => [question, answers.get(question.id) ?? []].flat());
     const urls = await dataUrls(table, rows);
+    for (const row of questions.filter(({ attachment }) => attachment)) {
+      // The page may still show an earlier history.
+      this.#hasPart.set(row.id, urls.has(row) && this.#hasPart.get(row.id) !== false);
+    }
     const messages = questions.flatMap((question) => {
       const answer = answers.get(question.id);
       const asked = messageWithFile(question, urls.get(question));
@@ -139,7 +145,8 @@ export class DuetChatTransport implements Transport {
       // If the message is stored already, the user has edited it or wants another answer.
       const earlier = await table.find(this.#rowIds.get(asked.id) ?? asked.id);
       const isUnchanged = earlier !== undefined && trigger === "regenerate-message";
-      const form = { hasMessages: table.hasMessages, isUnchanged };
+      const hadPart = earlier !== undefined && this.#hasPart.get(earlier.id) === true;
+      const form = { hasMessages: table.hasMessages, isUnchanged, hadPart };
       const content = await toQuestion(asked, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
       if (earlier) {
@@ -152,6 +159,7 @@ export class DuetChatTransport implements Transport {
       });
       const question = await table.ask(content, earlier);
       this.#rowIds.set(asked.id, question);
+      if (content.file) this.#hasPart.set(question, hadPart || content.file instanceof Blob);
       return this.#answer(chatId, { question, messages }, { opened: watch, signal: abortSignal });
     } catch (error) {
       watch.close();

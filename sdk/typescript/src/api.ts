@@ -75,11 +75,12 @@ export class Api {
     files: Record<string, Blob>,
     options: RequestOptions = {},
   ): Promise<ResultBody[]> {
-    const { sql, params, param_types: types } = statement;
+    const { sql, params, param_types: types, json_params: forms } = statement;
     // A form changes the line breaks in texts, but not those in blobs.
     const form = new FormData();
     form.set("sql", new Blob([sql]));
     if (params) form.set("params", JSON.stringify(params));
+    if (forms) form.set("json_params", JSON.stringify(forms));
     if (types?.some(Boolean)) form.set("param_types", JSON.stringify(types));
     if (this.settings.namespace) form.set("namespace_id", this.settings.namespace);
     for (const [name, file] of Object.entries(files)) {

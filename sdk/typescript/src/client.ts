@@ -149,7 +149,7 @@ export class Client {
     const request = { headers: once(idempotencyKey), timeoutSeconds };
     const api = await this.#call(signal);
     // Older nodes refuse a form with types, and programs rely on its values being untyped.
-    const untyped = { sql: body.sql, params: body.params };
+    const untyped = { ...body, param_types: undefined };
     const running = files ? api.upload(untyped, files, request) : api.sql(body, request);
     return api.result((await running).at(-1));
   }

@@ -62,9 +62,18 @@ function mayRepeat(request: RequestOptions, error: DuetError): boolean {
   return isOutage(error, request);
 }
 
+/** Returns true if it has removed `json_params`, which older nodes ignore except in a form. */
+function dropRefusedPart(body: unknown, error: DuetError): boolean {
+  // These nodes send no `reason`, so only the text tells the case.
+  if (!error.message.startsWith('invalid form: unknown part "json_params"')) return false;
+  if (!(body instanceof FormData && body.has("json_params"))) return false;
+  body.delete("json_params");
+  return true;
+}
+
 /** Returns the result of the first successful attempt, or throws the last error. */
 export async function repeated<T>(
-  request: RequestOptions & { retrySeconds: number },
+  request: RequestOptions & { retrySeconds: number; body?: unknown },
   nodes: Nodes,
   attempt: () => Promise<T>,
 ): Promise<T> {
@@ -79,6 +88,7 @@ export async function repeated<T>(
       request.signal?.throwIfAborted();
       if (!(error instanceof DuetError)) throw error;
       maybeApplied ||= error.maybeApplied;
+      if (dropRefusedPart(request.body, error)) continue;
       const lacksToken = error instanceof NoToken;
       failures += lacksToken ? pass : 1;
       const endsPass = lacksToken || failures % pass === 0;

@@ -1,7 +1,15 @@
 // Builds statements and reads their results.
 
 import { DuetError } from "./errors.js";
-import { decoder, encode, wellFormed, type Column, type Row, type Vectors } from "./values.js";
+import {
+  decoder,
+  encode,
+  jsonForm,
+  wellFormed,
+  type Column,
+  type Row,
+  type Vectors,
+} from "./values.js";
 
 /** The values of `$1`, `$2` and so on. */
 export type Params = readonly unknown[];
@@ -19,6 +27,7 @@ export interface Statement {
   sql: string;
   params?: unknown[];
   param_types?: (string | null)[];
+  json_params?: (string | null)[];
 }
 
 export interface ResultBody {
@@ -65,7 +74,10 @@ export function statement(sql: string, params: Params = [], asUser?: string): St
     sql = `EXECUTE AS USER ${isTaken ? literal(asUser) : `$${number}`} (${inner})`;
   }
   if (values.length === 0) return { sql };
-  return { sql, params: values.map(([cell]) => cell), param_types: values.map(([, type]) => type) };
+  const cells = values.map(([cell]) => cell);
+  const body = { sql, params: cells, param_types: values.map(([, type]) => type) };
+  const forms = cells.map((cell, at) => jsonForm(params[at], cell));
+  return forms.some(Boolean) ? { ...body, json_params: forms } : body;
 }
 
 /** Returns a text as an SQL string. */

@@ -91,9 +91,26 @@ function element(value: unknown): unknown {
   const [cell] = encode(value);
   // Any other result of `toJSON` needs its text to be an element of a JSONB[].
   const isObject = typeName(value) === "Object" && typeof cell === "string" && cell[0] === "{";
-  if (!isObject) return cell;
+  return isObject ? parsed(cell) : cell;
+}
+
+/** Returns the text of a list as a JSON array, if it differs from the cell of `encode`. */
+export function jsonForm(list: unknown, cells: unknown): string | null {
+  if (!Array.isArray(list)) return null;
+  let differs = false;
+  function plain(value: unknown, cell: unknown): unknown {
+    if (Array.isArray(value)) return value.map((it, at) => plain(it, (cell as unknown[])[at]));
+    if (typeof cell !== "string" || typeName(value) !== "Object") return cell;
+    differs = true;
+    return parsed(cell);
+  }
+  const form = plain(list, cells);
+  return differs ? JSON.stringify(form) : null;
+}
+
+function parsed(text: string): unknown {
   // Nodes refuse an array with half of a surrogate pair. `JSON.stringify` escapes only such halves.
-  return JSON.parse(cell.replace(/\\\\|\\ud[89a-f]../g, (it) => (it === "\\\\" ? it : "\ufffd")));
+  return JSON.parse(text.replace(/\\\\|\\ud[89a-f]../g, (it) => (it === "\\\\" ? it : "\ufffd")));
 }
 
 /** Returns a parameter as JSON, and its SQL type if the JSON does not show it. */

@@ -187,13 +187,23 @@ test("an attachment without a part outlives a regeneration and an edit", async (
   const [size, rest] = [2 ** 20 + 1, [file("two"), { type: "text", text: "Hi" }]];
   await (await load(alice)).chat.sendMessage({ parts: [file("x".repeat(size)), ...rest] });
   const edit = (chat) => chat.sendMessage({ ...chat.messages[0], messageId: chat.messages[0].id });
-  for (const change of [() => {}, (chat) => chat.regenerate(), edit]) {
+  async function editParts(chat) {
+    const [{ id: messageId, parts }] = chat.messages;
+    await chat.sendMessage({ parts, messageId });
+    await chat.regenerate();
+    await chat.sendMessage({ parts, messageId });
+  }
+  for (const change of [() => {}, (chat) => chat.regenerate(), edit, editParts]) {
     const { chat } = await load(alice);
     await change(chat);
     const { rows } = await alice.sql("SELECT * FROM messages WHERE author = 'user'");
     const { parts, metadata } = toMessage(rows[0]);
     assert.deepEqual([chat.status, parts, metadata.attachment.size], ["ready", rest, size]);
   }
+  const { chat, transport } = await load(alice);
+  const metadata = { attachment: null };
+  await chat.sendMessage({ text: "Hi", metadata, messageId: chat.messages[0].id });
+  assert.deepEqual((await transport.history("c"))[0].metadata, metadata);
 });
 
 test("an approval outlives its tokens, and its tool writes once despite a failure", async (t) => {

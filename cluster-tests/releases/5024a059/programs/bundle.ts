@@ -1,7 +1,10 @@
 // A program for the TypeScript SDK of 5024a059. It must keep working, so never change it.
-// The SDK adds little to the bundle of a page with `useChat`.
+// The SDK adds little to the bundle of a page with `useChat`, and a bundle needs no package `ai`.
 
 import assert from "node:assert/strict";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 
 import { build } from "esbuild";
 
@@ -24,3 +27,11 @@ const DUET = 'export { Client } from "duetdb"; export { DuetChatTransport } from
 const [alone, both] = [await bytes(CHAT), await bytes(CHAT + DUET)];
 console.log(`the page has ${alone} bytes without the SDK, and ${both} with it`);
 assert(both - alone < 150_000);
+
+const resolveDir = mkdtempSync(join(tmpdir(), "duet-bundle-"));
+process.on("exit", () => rmSync(resolveDir, { recursive: true }));
+for (const name of ["duetdb/package.json", "duetdb/dist", "eventsource-parser"]) {
+  const path = join("node_modules", name);
+  cpSync(path, join(resolveDir, path), { recursive: true });
+}
+await build({ stdin: { contents: DUET, resolveDir }, bundle: true, format: "esm", write: false });

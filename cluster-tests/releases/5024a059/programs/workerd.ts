@@ -2,7 +2,7 @@
 // The requests of a Cloudflare Worker share one client, and each subscribes.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -52,10 +52,8 @@ await db.sql("CREATE NAMESPACE edge; CREATE TABLE edge.notes (id INT PRIMARY KEY
 
 const cwd = mkdtempSync(join(tmpdir(), "duet-workerd-"));
 process.on("exit", () => rmSync(cwd, { recursive: true }));
-const flags = ["--prefix", cwd, "--ignore-scripts", "--prefer-offline", "--no-audit"];
-// Unlike newer versions, this one also ties an AbortSignal to its request.
-execFileSync("npm", ["install", ...flags, "workerd@1.20250718.0"]);
-const binary: string = createRequire(`${cwd}/`)("workerd").default;
+// Unlike newer versions, the one in package.json also ties an AbortSignal to its request.
+const binary: string = createRequire(`${process.cwd()}/`)("workerd").default;
 const stdin = { contents: WORKER, resolveDir: process.cwd() };
 await build({ stdin, bundle: true, format: "esm", outfile: join(cwd, "worker.js") });
 writeFileSync(join(cwd, "config.capnp"), CONFIG);

@@ -158,6 +158,8 @@ class Transport:
                 has_renewed = True
                 self.credentials.refuse(bearer)
                 continue
+            if _drop_refused_part(request, outcome):
+                continue
             if isinstance(outcome, Unavailable):
                 # The token may expire again during a long outage.
                 has_renewed = False
@@ -293,6 +295,13 @@ def _body(response: httpx.Response) -> Any:
         return loads(response.content.decode())
     except ValueError:
         raise Error(f"{response.url} did not respond with JSON; is it a Duet node?") from None
+
+
+def _drop_refused_part(request: Request, error: Error) -> bool:
+    """Returns true if it has removed `json_params`, which older nodes ignore except in a form."""
+    # These nodes send no `reason`, so only the text tells the case.
+    is_unknown = str(error).startswith('invalid form: unknown part "json_params"')
+    return is_unknown and bool(request.content.get("data", {}).pop("json_params", None))
 
 
 def _may_repeat(request: Request, error: Error) -> bool:

@@ -70,17 +70,19 @@ function without(files: Part[], others: Part[]): Part[] {
 /**
  * Returns the columns of a question. Its first own file becomes the attachment, which is that of
  * `earlier` if the question still names it. With `hasMessages`, further files stay in the message.
+ * A missing part removes the attachment only if the page `hadPart`, and so has left it out.
  */
 export async function toQuestion(
   asked: ChatMessage,
   earlier: MessageRow | undefined,
-  { hasMessages, isUnchanged }: { hasMessages: boolean; isUnchanged: boolean },
+  { hasMessages, isUnchanged, hadPart }: Record<"hasMessages" | "isUnchanged" | "hadPart", boolean>,
 ): Promise<Question> {
   const { parts, metadata } = asked;
   const files = parts.filter(({ type }) => type === "file");
   const stored = earlier?.attachment ?? null;
   const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
-  const isKept = stored !== null && (isUnchanged || named?.sha256 === stored.sha256);
+  const isWanted = named === undefined ? !hadPart : named?.sha256 === stored?.sha256;
+  const isKept = stored !== null && (isUnchanged || isWanted);
   // The attachment may have no part, and a further file must not take its place then.
   const candidates = earlier && isKept ? without(files, toMessage(earlier).parts) : files;
   const own =

@@ -1,6 +1,6 @@
 // Checks the version of the package `ai`, which is an optional peer of any version.
 
-import type { UIMessageChunk } from "ai";
+const OLDEST = "7.0.70";
 
 let isSupported: Promise<boolean> | undefined;
 
@@ -8,30 +8,22 @@ let isSupported: Promise<boolean> | undefined;
 export async function requireSupportedAi(): Promise<void> {
   if (await (isSupported ??= takesBackText())) return;
   throw new Error(
-    "DuetChatTransport needs version 7.0.70 or newer of the package ai, because older ones join " +
-      "the texts of two attempts; upgrade ai and its binding, such as @ai-sdk/react",
+    `DuetChatTransport needs version ${OLDEST} or newer of the package ai, because older ones ` +
+      "join the texts of two attempts; upgrade ai and its binding, such as @ai-sdk/react",
   );
 }
 
-/** Tries the chunk `reset-step`. `ai` exports no version, and a bundle has no package.json. */
+/** Returns false if `ai` is too old for the chunk `reset-step`. */
 async function takesBackText(): Promise<boolean> {
-  let read;
   try {
-    ({ read } = await import("./reader.js"));
+    // Bundlers keep all code of a dynamic import, and fail if a static one is not installed.
+    const { version } = (await import("ai/package.json", { with: { type: "json" } })).default;
+    // Snapshots of any age have the version 0.0.0.
+    return (
+      version.startsWith("0.0.0-") || version.localeCompare(OLDEST, "en", { numeric: true }) >= 0
+    );
   } catch {
     // Without the package, the program reads the chunks itself.
     return true;
   }
-  if (!read) return false;
-  const stream = new ReadableStream<UIMessageChunk>({
-    start(output) {
-      output.enqueue({ type: "text-start", id: "first" });
-      output.enqueue({ type: "reset-step" });
-      output.enqueue({ type: "text-start", id: "second" });
-      output.close();
-    },
-  });
-  let parts = 0;
-  for await (const message of read({ stream })) parts = message.parts.length;
-  return parts === 1;
 }

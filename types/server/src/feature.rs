@@ -57,6 +57,8 @@ features! {
     RetypingJobs = 5,
     /// The expectation `RangeUnchanged`.
     ExpectedRanges = 6,
+    /// Random UUIDs as defaults.
+    RandomUuids = 6,
     /// Enum types, arrays, NUMERIC, the precision of times, expressions as defaults, jobs that add
     /// a primary key or load a table, and temporary tables.
     EnumsAndArrays = 7,

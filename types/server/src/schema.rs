@@ -291,9 +291,6 @@ impl Check {
     }
 }
 
-/// The first version of apply whose builds can read [`DefaultExpr::UuidV4`].
-const UUID_V4_VERSION: u32 = 6;
-
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -491,7 +488,7 @@ impl Table {
         }
         let has_uuid_v4 = |column: &Column| column.default == Some(DefaultExpr::UuidV4);
         if self.columns.iter().any(has_uuid_v4) {
-            return UUID_V4_VERSION;
+            return Feature::RandomUuids.version();
         }
         let is_newer = |column: &Column| column.length.is_some() || column.generated.is_some();
         let is_newer = self.columns.iter().any(is_newer)

@@ -60,6 +60,7 @@ pub use self::messages::steps::CancelPoll;
 use self::messages::{groups, limits, publish, queues, redrive, routes, steps, topics};
 pub use self::rows::references::CheckedReferences;
 pub(crate) use self::rows::row_rules::RowRules;
+pub(crate) use self::schema::zoned::may_lapse;
 use self::schema::{
     alter, comments, create_as, indexes, namespaces, policies, reindex, sequences, stale_indexes,
     tables, views,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quick_cache::sync::Cache;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_functions::values::datetime::zone_data::ZoneData;
 use sql_query::CompiledExpr;
 use sql_syntax::parse;
 use sql_syntax::statement::{DoBlock, DoStep};
@@ -169,7 +170,7 @@ impl Prepared {
 /// A cache of prepared tables by id. It contains only the latest version of each table that was
 /// used.
 pub(super) struct PreparedTables {
-    tables: Cache<TableId, (Version, Arc<Prepared>)>,
+    tables: Cache<TableId, ((Version, ZoneData), Arc<Prepared>)>,
 }
 
 impl Default for PreparedTables {
@@ -188,14 +189,16 @@ impl PreparedTables {
         found: &Found<Table>,
         prepare: impl FnOnce() -> types::Result<Prepared>,
     ) -> types::Result<Arc<Prepared>> {
+        // Expressions contain the instants that their literals have with these zones.
+        let current = (found.version, ZoneData::in_use());
         if let Some((version, prepared)) = self.tables.get(&found.record.id)
-            && version == found.version
+            && version == current
         {
             return Ok(prepared);
         }
         let prepared = Arc::new(prepare()?);
         if found.version.index != PROVISIONAL_INDEX {
-            let cached = (found.version, Arc::clone(&prepared));
+            let cached = (current, Arc::clone(&prepared));
             self.tables.insert(found.record.id, cached);
         }
         Ok(prepared)

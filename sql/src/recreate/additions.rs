@@ -12,6 +12,7 @@ use types::grant::{Grant, GrantObject, Grantee};
 use types::schema::{Check, CheckOption, Table};
 
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
+use crate::plan::may_lapse;
 
 /// An object that the new tables do not need. Its statement can fail, because the object may depend
 /// on others that no longer exist in the cluster.
@@ -212,11 +213,13 @@ impl Objects<'_> {
     }
 }
 
-/// Returns the CHECK constraints that depend on the time or the session. They are added as NOT
-/// VALID after the rows, which may no longer satisfy them. `name` is the new name of the table.
+/// Returns the CHECK constraints that depend on the time, the session or zones. They are added as
+/// NOT VALID after the rows, which may no longer satisfy them.
+///
+/// `name` is the new name of the table.
 fn session_checks(original: &Table, name: &FullName) -> Vec<Addition> {
     let checks = original.checks.iter();
-    let checks = checks.filter(|check| check.depends_on_session);
+    let checks = checks.filter(|check| may_lapse(original, check));
     let addition = |check: &Check| Addition {
         what: format!(
             "constraint {} of table {}",

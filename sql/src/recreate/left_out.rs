@@ -9,6 +9,7 @@ use types::ids::TableId;
 use types::schema::{Index, Staleness, Table, Topic};
 
 use super::objects::Objects;
+use crate::plan::may_lapse;
 
 /// Reason for leaving out indexes and constraints that existing rows may violate: those that were
 /// still being built or checked at the time of the backup, and those that are NOT VALID.
@@ -39,7 +40,7 @@ impl Objects<'_> {
         let columns = table.columns.iter().filter(|c| c.checked_by.is_some());
         let columns = columns.map(|column| format!("NOT NULL of {}", column.name));
         let checks = table.checks.iter();
-        let checks = checks.filter(|check| !check.is_valid() && !check.depends_on_session);
+        let checks = checks.filter(|check| !check.is_valid() && !may_lapse(table, check));
         let checks = checks.map(|check| format!("constraint {}", check.name));
         let keys = table.foreign_keys.iter().filter(|key| !key.is_valid());
         let keys = keys.map(|key| format!("foreign key {}", key.name));

@@ -17,6 +17,7 @@ use types::value::Value;
 
 use super::left_out::is_restored;
 use super::objects::{NewTable, Objects};
+use crate::plan::may_lapse;
 
 impl Objects<'_> {
     /// Returns the statements that must run before any row is inserted, in order. They also create
@@ -129,7 +130,7 @@ impl Objects<'_> {
             elements.push(format!("{name}UNIQUE{nulls} ({columns}){deferrable}"));
         }
         let checks = table.checks.iter();
-        for check in checks.filter(|check| check.is_valid() && !check.depends_on_session) {
+        for check in checks.filter(|check| check.is_valid() && !may_lapse(table, check)) {
             let (name, condition) = (identifier(&check.name), &check.condition);
             elements.push(format!("CONSTRAINT {name} CHECK ({condition})"));
         }

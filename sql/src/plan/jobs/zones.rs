@@ -19,7 +19,7 @@ use types::schema::{Role, Table};
 
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
-use crate::plan::schema::{stale_indexes, zoned_indexes};
+use crate::plan::schema::{stale_indexes, zoned};
 use crate::plan::unchanged::prefix_unchanged;
 
 impl Planner {
@@ -37,7 +37,7 @@ impl Planner {
         for found in context.search_tables()? {
             let mut marked = None;
             for (at, index) in found.record.indexes.iter().enumerate() {
-                if zoned_indexes::uses_zones(&found.record, index)? {
+                if zoned::uses_zones(&found.record, index)? {
                     let table = marked.get_or_insert_with(|| Table::clone(&found.record));
                     stale_indexes::mark(&mut draft, table, at);
                 }

@@ -377,7 +377,7 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
                 true => Condition::OfSession(Box::new(parse::expression(&check.condition)?)),
                 false => Condition::Row(compile()?),
             },
-            is_valid: check.is_valid() && !check.depends_on_session,
+            is_valid: check.is_valid() && !super::zoned::may_lapse(table, check),
             violation: Error::new(ErrorCode::CheckViolation, message)
                 .of_table(&table.name)
                 .of_constraint(&check.name),

@@ -233,7 +233,7 @@ pub(super) fn add(
     }
     let number = table.indexes.len();
     let index = definition(context, table, name, create)?;
-    if super::zoned_indexes::uses_zones(table, &index)? {
+    if super::zoned::uses_zones(table, &index)? {
         draft.expect([zones_unchanged(context.snapshot())?]);
     }
     table.indexes.push(index);

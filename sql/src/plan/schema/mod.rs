@@ -27,4 +27,4 @@ pub(super) mod tables;
 pub(super) mod temporary;
 pub(super) mod triggers;
 pub(super) mod views;
-pub(super) mod zoned_indexes;
+pub(super) mod zoned;

@@ -101,7 +101,7 @@ impl NamedZone {
 
     /// Returns the offset from UTC at an instant.
     pub fn offset(self, instant: NaiveDateTime, data: ZoneData) -> Option<TimeDelta> {
-        let seconds = match data {
+        let seconds = match self.source(instant, data) {
             ZoneData::Earlier => self.earlier_at(instant)?.fix().local_minus_utc(),
             ZoneData::Current => self.current_at(instant)?.ut_offset(),
         };
@@ -121,10 +121,19 @@ impl NamedZone {
 
     /// Returns the abbreviation at an instant, such as `CEST`.
     pub fn abbreviation(self, instant: NaiveDateTime) -> Option<String> {
-        Some(match ZoneData::in_use() {
+        Some(match self.source(instant, ZoneData::in_use()) {
             ZoneData::Earlier => self.earlier_at(instant)?.to_string(),
             ZoneData::Current => self.current_at(instant)?.time_zone_designation().to_owned(),
         })
+    }
+
+    /// Times before 1970 keep the earlier data. The current library also has IANA's optional
+    /// histories, which would move stored times in zones such as Stockholm.
+    fn source(self, instant: NaiveDateTime, data: ZoneData) -> ZoneData {
+        match instant.year() < 1970 && self.earlier.is_some() {
+            true => ZoneData::Earlier,
+            false => data,
+        }
     }
 
     fn earlier_at(self, instant: NaiveDateTime) -> Option<chrono_tz::TzOffset> {
@@ -166,6 +175,18 @@ mod tests {
         assert_eq!(
             [ZoneData::Earlier, ZoneData::Current].map(ZoneData::name),
             ["2025b", "2026f"]
+        );
+    }
+
+    #[test]
+    fn old_times_stay() {
+        let (zone, at) = (
+            NamedZone::find("Europe/Stockholm").unwrap(),
+            "1947-07-01T00:00:00".parse().unwrap(),
+        );
+        assert_eq!(
+            zone.offset(at, ZoneData::Current),
+            Some(TimeDelta::hours(2))
         );
     }
 

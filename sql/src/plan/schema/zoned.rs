@@ -1,4 +1,4 @@
-//! Finds the indexes whose entries may depend on the version of the time zone database.
+//! Finds the indexes and constraints that may depend on the version of the time zone database.
 
 use std::ops::ControlFlow;
 
@@ -7,14 +7,28 @@ use sql_syntax::names::fold;
 use sql_syntax::parse;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::Expr;
-use types::schema::{Index, Table};
+use types::schema::{Check, Index, Table};
 use types::value::DataType;
 
-/// Returns true if an expression of the index works with times, and can get the name of a zone
-/// from a literal or a column. All other conversions in an index use UTC.
+/// Returns true if other zones could give the index other entries.
 pub(in crate::plan) fn uses_zones(table: &Table, index: &Index) -> types::Result<bool> {
     let texts = index.expressions.iter().chain(&index.condition);
-    for text in texts.filter(|_| index.has_entries()) {
+    any_uses_zones(table, texts.filter(|_| index.has_entries()))
+}
+
+/// Returns true if a row that has satisfied the constraint may violate it later, with another time,
+/// session or version of the zones.
+pub(crate) fn may_lapse(table: &Table, check: &Check) -> bool {
+    check.depends_on_session || any_uses_zones(table, [&check.condition]) == Ok(true)
+}
+
+/// Returns true if one of the expressions works with times, and can get the name of a zone from a
+/// literal or a column. All other conversions in a definition use UTC.
+fn any_uses_zones<'t>(
+    table: &Table,
+    texts: impl IntoIterator<Item = &'t String>,
+) -> types::Result<bool> {
+    for text in texts {
         let mut found = false;
         let _: ControlFlow<()> = visit_expressions(&parse::expression(text)?, |part| {
             // A time with a zone needs no cast, as in `at > '2027-01-01 America/Havana'`.
@@ -32,11 +46,13 @@ pub(in crate::plan) fn uses_zones(table: &Table, index: &Index) -> types::Result
 
 fn converts_times(expr: &Expr) -> bool {
     let name = match expr {
-        Expr::AtTimeZone { .. }
-        | Expr::Cast {
+        Expr::AtTimeZone { .. } => return true,
+        // The type may be a domain of times.
+        Expr::Cast {
             data_type: sqlparser::ast::DataType::Custom(..),
+            expr,
             ..
-        } => return true,
+        } => return literal(expr).is_none(),
         Expr::Cast { data_type, .. } => data_type.to_string(),
         Expr::Function(call) => call.name.to_string(),
         _ => return false,

@@ -651,6 +651,7 @@ impl SessionState {
                 if self.scope.take().is_some() {
                     self.begin_scope();
                 }
+                self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
                 self.named.remove(None);

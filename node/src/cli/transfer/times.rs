@@ -66,7 +66,8 @@ pub fn of_number(
         None => {
             return Err(format!(
                 "the number {number} is ambiguous as a date or time; give `--time-numbers \
-                 seconds`, `milliseconds`, `microseconds`, `nanoseconds` or `digits`"
+                 seconds`, `milliseconds`, `microseconds`, `nanoseconds` or `digits`, or let a \
+                 spreadsheet save its serial numbers as dates"
             ));
         }
     };

@@ -4,13 +4,15 @@
 //! `raft` run a single build that pretends to have an older version. This test runs two different
 //! builds, so it also finds an effect that was changed without a new version number.
 
+use std::time::Duration;
+
 use client::api::SqlRequest;
 use client::api::cluster::DigestQuery;
 use client::{Client, RequestOptions};
 use cluster_tests::digests::{assert_same_state, clients, same};
 use cluster_tests::load::{Load, Table};
 use cluster_tests::release::Release;
-use cluster_tests::{Cluster, binary};
+use cluster_tests::{Cluster, binary, sound, wait};
 use serde_json::json;
 
 use crate::support::history::assert_history;
@@ -99,4 +101,49 @@ async fn same_under_load(clients: &[Client]) {
         ..DigestQuery::default()
     };
     same(clients, &marked).await;
+}
+
+const IN_VANCOUVER: &str = "
+    CREATE NAMESPACE z;
+    CREATE TABLE z.t (
+        id INT PRIMARY KEY,
+        at TIMESTAMPTZ CHECK ((at AT TIME ZONE 'America/Vancouver')::date < '2027-01-10')
+    );
+    CREATE INDEX days ON z.t (((at AT TIME ZONE 'America/Vancouver')::date));
+    INSERT INTO z.t VALUES (1, '2027-01-10 07:30Z');
+    CREATE TABLE z.d (at TIMESTAMPTZ DEFAULT '2027-01-10 00:00 America/Vancouver');
+    CREATE TOPIC z.e;
+    CREATE SCHEDULE s ON z.e CRON '0 9 10 1 *' TIME ZONE 'America/Vancouver' PAYLOAD 'due'";
+
+#[tokio::test]
+async fn new_time_zones_apply_once_all_members_have_them() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.bootstrap().await;
+    let root = cluster.root().await;
+    root.ok(IN_VANCOUVER).await;
+    let assert_offset = async |hours: u32, day: &str| {
+        let insert = "INSERT INTO z.d DEFAULT VALUES RETURNING extract(hour FROM at)::int AS h";
+        assert_eq!(root.rows(insert).await, [json!({"h": hours})]);
+        let next = "SELECT extract(hour FROM next_at)::int AS h FROM system.schedules";
+        assert_eq!(root.rows(next).await, [json!({"h": 9 + hours})]);
+        let by_day = "SELECT id FROM z.t WHERE (at AT TIME ZONE 'America/Vancouver')::date";
+        assert_eq!(
+            root.rows(&format!("{by_day} = '{day}'")).await,
+            [json!({"id": 1})]
+        );
+    };
+    let first = cluster.ids().await[0];
+    for node in 0..3 {
+        cluster.client().transfer_leader(first).await.unwrap();
+        assert_offset(8, "2027-01-09").await;
+        assert!(cluster.nodes_mut()[node].terminate().await.success());
+        cluster.nodes_mut()[node].set_server(None);
+        cluster.restart(&[node]).await;
+    }
+    let done = "SELECT 1 FROM system.jobs WHERE status = 'done'";
+    let rebuilt = async || root.rows(done).await.pop();
+    wait::until("the index is rebuilt", Duration::from_secs(60), rebuilt).await;
+    assert_offset(7, "2027-01-10").await;
+    sound::assert_sound(&cluster).await;
 }

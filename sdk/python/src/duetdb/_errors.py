@@ -128,8 +128,8 @@ def is_transient(error: BaseException) -> bool:
     return error.retryable or error.maybe_applied
 
 
-def describe(error: BaseException) -> str:
-    """Returns a text that the server accepts, with any exception and its causes."""
+def causes(error: BaseException) -> list[BaseException]:
+    """Returns an exception with its first causes, and with its members if it is a group."""
     chain = [error]
     for each in chain:
         members = each.exceptions if isinstance(each, BaseExceptionGroup) else ()
@@ -137,6 +137,12 @@ def describe(error: BaseException) -> str:
             is_new = all(cause is not known for known in chain)
             if cause is not None and is_new and len(chain) < _CAUSES_MAX:
                 chain.append(cause)
+    return chain
+
+
+def describe(error: BaseException) -> str:
+    """Returns a text that the server accepts, with any exception and its causes."""
+    chain = causes(error)
     texts = [f"{type(each).__name__}: {_text(each)}".replace("\0", "\ufffd") for each in chain]
     parts = [text.encode(errors="replace") for text in texts]
     separator = b"; caused by "

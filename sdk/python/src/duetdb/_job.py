@@ -5,7 +5,9 @@ import re
 from collections.abc import AsyncIterable, Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from threading import get_ident
 from typing import Any, Literal
 
 from ._lease import Lease
@@ -18,6 +20,7 @@ from ._tokens import Numbers, Target, TokenWriter
 from ._values import File, Row, Upload, decode_row
 
 _WRITE = re.compile(r"\s*(insert|update|delete|merge|publish)\b", re.IGNORECASE)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 @dataclass
@@ -42,6 +45,11 @@ class Message:
     writer: str | None = None
     #: The W3C header `traceparent` of the request that created the message, if it had one.
     traceparent: str | None = None
+    #: The partition of the message, and its offset there.
+    partition: int = 0
+    offset: int = 0
+    #: The time at which the message was appended, in UTC. It is the same in every attempt.
+    timestamp: datetime = _EPOCH
 
 
 async def decode(lease: Lease) -> Message:
@@ -70,6 +78,9 @@ async def decode(lease: Lease) -> Message:
         dead_letter=message.get("dead_letter"),
         writer=message.get("writer"),
         traceparent=message.get("traceparent"),
+        partition=message["partition_id"],
+        offset=message["offset"],
+        timestamp=_EPOCH + timedelta(milliseconds=message["timestamp_ms"]),
     )
 
 
@@ -117,7 +128,7 @@ class AsyncJob(Message):
         of a cancelled job raises Cancelled. The function can be async.
         """
         with self._steps.running(name, function) as step:
-            if record := await self._steps.find(step.name):
+            if record := await self._steps.find(step):
                 return record["result"]
             with self._steps.traced(step):
                 result = function()
@@ -135,11 +146,11 @@ class AsyncJob(Message):
 
     async def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
         """Same as `wait_for`, but returns the signal with its sender."""
-        return await self._steps.signal(name, timeout)
+        return await self._steps.signal(name, timeout, get_ident())
 
     async def sleep(self, seconds: float) -> None:
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
-        await self._steps.sleep(seconds)
+        await self._steps.sleep(seconds, get_ident())
 
     def _user_for(self, as_user: object) -> str | None:
         if isinstance(as_user, str):

@@ -13,7 +13,7 @@ from itertools import count, islice
 from typing import Any, TypeVar
 
 from ._api import Api, new_key
-from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, describe, is_transient
+from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, causes, describe, is_transient
 from ._sql import Statement, literal, qualified, statement
 from ._tracing import WorkSpan
 from ._transaction import AsyncTransaction
@@ -64,7 +64,9 @@ class Lease:
         self.is_waiting = False
         #: Done when the job waits, or when the grace time of its cancel is over.
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._has_wait_in_flight = False
+        self.has_wait_in_flight = False
+        #: The errors of steps whose results cannot be stored, which each attempt would repeat.
+        self.incurable: list[Exception] = []
         self._at_interrupt: set[Callable[[], None]] = set()
 
     @property
@@ -98,7 +100,7 @@ class Lease:
     def lose(self) -> None:
         """Notes that the cluster has ended the lease."""
         # Another request can notice the effect of a WAIT before the response to that arrives.
-        if self._has_wait_in_flight and not self.writes.is_closed:
+        if self.has_wait_in_flight and not self.writes.is_closed:
             self.is_waiting = True
             self._end()
         self.end_handler(LOST)
@@ -178,19 +180,19 @@ class Lease:
         listed = ", ".join(f"{option} = ${at}" for at, option in enumerate(options, 3))
         wait = self._own("WAIT", f" NAME $2 WITH ({listed})", name, *options.values())
         request = self.api.request(wait, {}, is_background=True)
-        self._has_wait_in_flight = True
+        self.has_wait_in_flight = True
         try:
             [record] = await self.during_handler(lambda: self.api.result(request))
             if record["state"] == "waiting":
                 self.lose()
         except LeaseLost:
             # An attempt whose response was lost may have let the message go.
-            self._has_wait_in_flight = request.is_in_doubt
+            self.has_wait_in_flight = request.is_in_doubt
             self.lose()
             self.check()
             raise
         finally:
-            self._has_wait_in_flight = False
+            self.has_wait_in_flight = False
         self.check()
         return record
 
@@ -261,8 +263,13 @@ class Lease:
             return {"delay_ms": round(min(reason.seconds, _DELAY_MAX_SECONDS) * 1000)}
         details: dict[str, Any] = {"error": describe(reason)}
         if isinstance(reason, Reject):
+            return details | {"reject": True}
+        options = await self.group_options()
+        is_incurable = any(cause is each for cause in causes(reason) for each in self.incurable)
+        # A group that never gives a message up keeps it until the handler is repaired.
+        if is_incurable and (options.get("dead_letter") or options.get("max_deliveries")):
             details["reject"] = True
-        elif await self._retries_without_end():
+        elif not options.get("backoff_ms") and not options.get("max_deliveries"):
             seconds = 2 ** min(self.message["deliveries"] - 1, 9)
             details["delay_ms"] = min(seconds, _BACKOFF_MAX_SECONDS) * 1000
         return details
@@ -271,8 +278,8 @@ class Lease:
         request = self._request("nack", fields, new_key())
         await self._outlast(lambda: self.api.transport.send(request))
 
-    async def _retries_without_end(self) -> bool:
-        """Returns true if the group has neither a backoff nor a limit on attempts."""
+    async def group_options(self) -> dict[str, Any]:
+        """Returns the options of the group, or none if they cannot be read."""
         sql = """SELECT options::jsonb AS options FROM system.consumer_groups
                  WHERE topic_id = $1 AND group_id = $2 LIMIT 1"""
         query = statement(sql, [self.message["topic_id"], self._group])
@@ -280,8 +287,7 @@ class Lease:
         groups: list[Row] = []
         with suppress(Error):
             groups = await self._outlast(lambda: self.api.result(request))
-        options = (groups[0]["options"] if groups else None) or {}
-        return not options.get("backoff_ms") and not options.get("max_deliveries")
+        return (groups[0]["options"] if groups else None) or {}
 
     async def _outlast(self, send: Callable[[], Awaitable[T]]) -> T:
         """Repeats a request through outages, but not for ever if the cluster extends the lease."""

@@ -25,6 +25,7 @@ _TYPES: dict[str, tuple[Any, str]] = {
     "password": _TEXT,
     "retry_for": _NUMBER,
     "ssl": ((SSLContext, str, bool), "an SSLContext"),
+    "stop_between_steps": (bool, "True or False"),
     "timeout": _NUMBER,
     "timeout_seconds": _NUMBER,
     "token": ((str, Callable), "a str or a function"),
@@ -48,7 +49,8 @@ def check_values(**given: Any) -> None:
         if value is None:
             continue
         types, expected = _TYPES[name]
-        if not isinstance(value, types) or (isinstance(value, bool) and name != "ssl"):
+        takes_bool = types is bool or name == "ssl"
+        if not isinstance(value, types) or (isinstance(value, bool) and not takes_bool):
             raise TypeError(f"{name} must be {expected}, not {type(value).__name__}")
         if isinstance(value, Real) and value != value:
             raise ValueError(f"{name} must not be NaN")

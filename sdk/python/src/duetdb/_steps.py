@@ -5,17 +5,24 @@ import inspect
 import math
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from itertools import chain, count
 from numbers import Real
 from typing import Any, NamedTuple
 
-from ._errors import Cancelled, Error, RetryLater, WaitTimeout
-from ._json import json_text, loads
+from ._errors import Cancelled, Error, LeaseLost, RetryLater, WaitTimeout
+from ._handlers import HANDLER_RETURNED
+from ._json import json_text, loads, utf8
 from ._lease import Lease
+from ._order import Order
 from ._values import Row
 from ._writes import Writes
+
+#: The largest result that the server stores.
+RESULT_MAX_BYTES = 1024 * 1024
+# The steps of a failed handler have this long to commit. One may wait for the code that has failed.
+_FINISH_SECONDS = 60
 
 # The job that the running code works for, and the writes of its step or of its handler.
 _current: ContextVar[tuple[Lease, Writes] | None] = ContextVar("duetdb", default=None)
@@ -35,6 +42,7 @@ class Step(NamedTuple):
     #: The name under which it is stored.
     name: str
     writes: Writes
+    thread: int
 
 
 class Steps:
@@ -51,12 +59,31 @@ class Steps:
         self._step_ended = asyncio.Event()
         # The records of earlier runs by their names, once they are read.
         self._stored: dict[str, Row] | None = None
-        # Held during the first read and during a WAIT, after which a step might not commit.
+        # Held during each request, so that the responses arrive in the stored order.
         self._turn = asyncio.Lock()
+        # The server takes one wait at a time. They queue here in the order of their calls.
+        self._next_wait = asyncio.Lock()
+        self._order = Order()
+        self._is_concurrent = False
+        self._has_handler_failed = False
+        #: True if no new step begins once the worker stops.
+        self.stops_between = False
+        #: Set when the worker stops.
+        self.stopping = asyncio.Event()
+        #: True once a stop has prevented a step. The job then returns, whatever the handler does.
+        self.has_stopped = False
 
     def begin_handler(self) -> None:
         """Notes that the current thread or task is the handler's."""
         _current.set((self._lease, self._lease.writes))
+        self._order.home = threading.get_ident()
+
+    async def finish_running(self) -> None:
+        """Lets the running steps of a failed handler commit, and refuses other steps and waits."""
+        self._has_handler_failed = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_FINISH_SECONDS):
+                await self._until_no_step_runs()
 
     def writes(self) -> Writes:
         """Returns the writes of the caller's step, or those of the job outside of steps."""
@@ -77,8 +104,9 @@ class Steps:
         if not callable(function):
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
         with self._named(name) as free:
-            step = Step(free, Writes())
+            step = Step(free, Writes(), threading.get_ident())
             self._running.add(step)
+            self._is_concurrent |= len(self._running) > 1
             outside = _current.set((self._lease, step.writes))
             has_failed = True
             try:
@@ -107,69 +135,127 @@ class Steps:
         finally:
             span.end()
 
-    async def find(self, name: str) -> Row | None:
-        """Returns the finished record of a name. Without one, a cancelled job raises Cancelled."""
-        async with self._turn:
-            if self._stored is None:
-                self._stored = await self._lease.steps()
+    async def find(self, step: Step) -> Row | None:
+        """Returns the record of a step, or None if its function is to be called.
+
+        Raises Cancelled or RetryLater if the job must not begin a step.
+        """
+        record = await self._find(step.name, step.thread)
+        if not record and self.stops_between and self.stopping.is_set():
+            self.has_stopped = True
+            # A handler that retries every error at once must not block the event loop.
+            await asyncio.sleep(0)
+            raise RetryLater(0)
+        return record
+
+    async def _find(self, name: str, thread: int) -> Row | None:
+        self._order.note_call(thread)
+        if self._stored is None:
+            async with self._turn:
+                if self._stored is None:
+                    self._stored = await self._lease.steps()
+                    self._order.extend(self._stored)
         self._lease.check()
         record = self._stored.get(name)
         if record and record["state"] != "waiting":
+            await self._order.turn(name, thread)
             return record
-        if self._lease.is_cancelled:
-            raise Cancelled(f"the job was cancelled before {name!r}")
+        self._check_not_cancelled(name)
+        # A step that began during a WAIT could not commit.
+        if self._lease.has_wait_in_flight:
+            async with self._turn:
+                self._lease.check()
         return None
 
     async def store(self, step: Step, result: object) -> Any:
         """Commits a step with its writes, and returns its result as later runs will get it."""
         _close(step)
-        if inspect.iscoroutine(result):
-            result.close()
-            raise TypeError(f"the step {step.name!r} returned a coroutine that has not run")
-        text = json_text(result, f"the result of the step {step.name!r}")
+        try:
+            text = _result_text(step.name, result)
+        except (TypeError, ValueError) as error:
+            self._lease.incurable.append(error)
+            raise
+        async with self._turn:
+            stored = await self._commit(step, text)
+        if self._is_concurrent or not self._order.is_empty:
+            await self._order.turn(step.name, step.thread)
+        return stored
+
+    async def _commit(self, step: Step, text: str) -> Any:
         try:
             await self._lease.commit_step(step.name, text, step.writes)
-        except Error:
+        except Error as error:
             # The step may have committed although its response was lost.
             record = (await self._lease.steps()).get(step.name)
             if record and record["state"] == "done":
                 return record["result"]
+            # A request can also be too large to reach the check of its result.
+            if error.code == "VALUE_TOO_LARGE" or len(text) > RESULT_MAX_BYTES:
+                self._lease.incurable.append(error)
             raise
         return loads(text)
 
-    async def signal(self, name: str, timeout: float | None) -> Signal:
+    async def signal(self, name: str, timeout: float | None, thread: int) -> Signal:
         """Returns the next signal of this name, or raises WaitTimeout or Waiting."""
         _check_name(name)
         options: dict[str, object] = {"signal": name}
         if timeout is not None and timeout != math.inf:
             options["timeout_ms"] = _milliseconds("timeout", timeout)
-        record = await self._wait(f"wait:{name}", options)
+        record = await self._wait(f"wait:{name}", options, thread)
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the signal {name!r} did not arrive in time")
         return Signal(record["result"], record["sender"])
 
-    async def sleep(self, seconds: float) -> None:
+    async def sleep(self, seconds: float, thread: int) -> None:
         """Returns if the sleep is over, and otherwise raises Waiting."""
-        await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)})
+        await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)}, thread)
 
     def _note_outcome(self, name: str, has_failed: bool) -> None:
         with self._names_lock:
             others = [each for each in self._failed if each != name]
             self._failed = [*others, name] if has_failed else others
 
-    async def _wait(self, name: str, options: dict[str, object]) -> Row:
+    async def _wait(self, name: str, options: dict[str, object], thread: int) -> Row:
         # A run in which the failed step succeeds may skip this wait.
         with self._named("/".join([*self._failed[-1:], name])) as free:
-            # Steps that were started together with this wait begin first.
-            await asyncio.sleep(0)
-            while not (record := await self.find(free)):
+            if record := await self._find(free, thread):
+                return record
+            async with self._next_wait:
+                await self._lease.during_handler(self._until_only_waits_remain)
                 async with self._turn:
-                    if not self._running:
-                        await self._end_skipped_wait()
-                        return await self._lease.wait(free, options)
-                    self._step_ended.clear()
-                await self._lease.during_handler(self._step_ended.wait)
-            return record
+                    self._check_handler()
+                    self._check_not_cancelled(free)
+                    if self.has_stopped:
+                        raise RetryLater(0)
+                    await self._end_skipped_wait()
+                    record = await self._lease.wait(free, options)
+                await self._order.turn(free, thread)
+                return record
+
+    async def _until_only_waits_remain(self) -> None:
+        """Returns when no step runs, and the handler has reacted to all results."""
+        while True:
+            await self._until_no_step_runs()
+            self._step_ended.clear()
+            was_empty = self._order.is_empty
+            await self._order.pause()
+            has_stepped = self._running or self._step_ended.is_set()
+            if was_empty and self._order.is_empty and not has_stepped:
+                return
+
+    async def _until_no_step_runs(self) -> None:
+        while self._running:
+            self._step_ended.clear()
+            await self._step_ended.wait()
+
+    def _check_handler(self) -> None:
+        self._lease.check()
+        if self._has_handler_failed:
+            raise LeaseLost(HANDLER_RETURNED, "LEASE_LOST")
+
+    def _check_not_cancelled(self, name: str) -> None:
+        if self._lease.is_cancelled:
+            raise Cancelled(f"the job was cancelled before {name!r}")
 
     async def _end_skipped_wait(self) -> None:
         """Lets a wait that this run has skipped use up its signal, which a later one would get."""
@@ -181,7 +267,7 @@ class Steps:
     @contextmanager
     def _named(self, name: str) -> Iterator[str]:
         """Yields the first free one of `name`, `name#2` and so on. A failure frees it again."""
-        self._lease.check()
+        self._check_handler()
         if self._writes_of_context() not in (None, self._lease.writes):
             raise RuntimeError(f"{name!r} is inside a step; move steps and waits out of steps")
         with self._names_lock:
@@ -201,6 +287,14 @@ class Steps:
 
 def _close(step: Step) -> None:
     step.writes.close(f"the step {step.name!r} has already ended, so it is too late for its write")
+
+
+def _result_text(name: str, result: object) -> str:
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(f"the step {name!r} returned a coroutine that has not run")
+    what = f"the result of the step {name!r}"
+    return utf8(json_text(result, what), what).decode()
 
 
 def _check_name(name: object) -> None:

@@ -13,6 +13,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import closing
+from threading import get_ident
 from typing import Any, Self, TypeVar, Unpack
 
 from ._client import AsyncClient, ClientOptions, SqlOptions
@@ -103,7 +104,7 @@ class Job(Message):
         of a cancelled job raises Cancelled.
         """
         with self._steps.running(name, function) as step:
-            if record := wait(self._steps.find(step.name)):
+            if record := wait(self._steps.find(step)):
                 return record["result"]
             with self._steps.traced(step):
                 return wait(self._steps.store(step, function()))
@@ -118,11 +119,11 @@ class Job(Message):
 
     def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
         """Same as `wait_for`, but returns the signal with its sender."""
-        return wait(self._steps.signal(name, timeout))
+        return wait(self._steps.signal(name, timeout, get_ident()))
 
     def sleep(self, seconds: float) -> None:
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
-        wait(self._steps.sleep(seconds))
+        wait(self._steps.sleep(seconds, get_ident()))
 
     def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.
@@ -286,11 +287,9 @@ class Client:
 
         def call(job: AsyncJob) -> None:
             job._steps.begin_handler()
-            try:
-                with job._lease.span.active():
-                    result: object = handler(Job(job))  # type: ignore[func-returns-value]
-            finally:
-                job._lease.writes.close(HANDLER_RETURNED)
+            with job._lease.span.active():
+                result: object = handler(Job(job))  # type: ignore[func-returns-value]
+            job._lease.writes.close(HANDLER_RETURNED)
             check_result(result, "use AsyncClient", has_written=not job._lease.writes.is_empty)
             if inspect.isawaitable(result):
                 raise TypeError("the handler must be a plain function; see AsyncClient")

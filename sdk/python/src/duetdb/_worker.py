@@ -43,6 +43,8 @@ class WorkerOptions(TypedDict, total=False):
     grace_seconds: float
     #: The time after which a handler is cancelled, and its attempt fails. Default: none.
     timeout_seconds: float | None
+    #: After `stop`, a job returns before its next new step, at no cost in attempts. Default: False.
+    stop_between_steps: bool
 
 
 class AsyncWorker:
@@ -73,6 +75,7 @@ class AsyncWorker:
         self._timeout_seconds = or_default(options.get("timeout_seconds"), math.inf)
         if self._timeout_seconds <= 0:
             raise ValueError(f"timeout_seconds must be positive, but is {self._timeout_seconds}")
+        self._stop_between_steps = or_default(options.get("stop_between_steps"), False)
         self._stopping = asyncio.Event()
         self._out_of_time = asyncio.Event()
         self._has_reported_outage = False
@@ -238,14 +241,10 @@ class AsyncWorker:
         timer = None
         try:
             job = AsyncJob(await decode(lease), lease, sender)
-            job._steps.begin_handler()
             if self._timeout_seconds < math.inf:
                 loop = asyncio.get_running_loop()
                 timer = loop.call_later(self._timeout_seconds, overdue.set_result, None)
-            work: object = self._handler(job)
-            if not inspect.isawaitable(work):
-                raise TypeError("the handler must be an async function; see Client")
-            check_result(await work, "await it", has_written=not lease.writes.is_empty)
+            await self._call_handler(job)
             return None
         except BaseException as failure:
             return failure
@@ -253,6 +252,23 @@ class AsyncWorker:
             lease.end_handler(HANDLER_RETURNED)
             if timer:
                 timer.cancel()
+
+    async def _call_handler(self, job: AsyncJob) -> None:
+        steps, writes = job._steps, job._lease.writes
+        steps.stopping, steps.stops_between = self._stopping, self._stop_between_steps
+        steps.begin_handler()
+        try:
+            work: object = self._handler(job)
+            if not inspect.isawaitable(work):
+                raise TypeError("the handler must be an async function; see Client")
+            check_result(await work, "await it", has_written=not writes.is_empty)
+        except Exception:
+            if not writes.is_closed:
+                await steps.finish_running()
+            if not steps.has_stopped:
+                raise
+        if steps.has_stopped:
+            raise RetryLater(0)
 
     async def _finish(
         self, lease: Lease, handling: asyncio.Task[BaseException | None], polls: Polls

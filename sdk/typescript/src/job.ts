@@ -14,6 +14,7 @@ import {
   USER,
 } from "./options.js";
 import type { ChatMessage } from "./parts.js";
+import { awaitable } from "./rejections.js";
 import type { Sender } from "./sender.js";
 import { readUntil, type Source } from "./source.js";
 import { statement, type Params, type Result } from "./sql.js";
@@ -68,6 +69,11 @@ export class Job<R = Row> {
   readonly writer: string | undefined;
   readonly op: "insert" | "update" | "delete";
   readonly key: string | undefined;
+  readonly partition: number;
+  /** The position of the message in its partition. */
+  readonly offset: number;
+  /** The time at which the message was published, which is the same in each attempt. */
+  readonly timestamp: Date;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
   /** The payload as plain JSON. */
@@ -102,6 +108,9 @@ export class Job<R = Row> {
     this.writer = message.writer;
     this.op = message.op.toLowerCase() as Job["op"];
     this.key = message.key;
+    this.partition = message.partition_id;
+    this.offset = message.offset;
+    this.timestamp = new Date(message.timestamp_ms);
     this.attempt = message.deliveries;
     this.payload = message.payload;
     this.deadLetter = message.dead_letter;
@@ -136,7 +145,7 @@ export class Job<R = Row> {
   }
 
   /** Calls a handler with its job. */
-  static run<R>(job: Job<R>, handler: (job: Job<R>) => unknown): unknown {
+  static run<R>(job: Job<R>, handler: (job: Job<R>) => unknown): Promise<unknown> {
     return job.#steps.runHandler(() => handler(job));
   }
 
@@ -156,13 +165,17 @@ export class Job<R = Row> {
   /**
    * Calls `work`, and commits its result together with the writes that it makes. Later runs of the
    * handler get that result without a call. It is always read back from JSON, so a `Date` or a
-   * `bigint` becomes a string, and `undefined` becomes `null`. A repeated name is numbered.
+   * `bigint` becomes a string, and `undefined` becomes `null`. Getters become fields. A repeated
+   * name is numbered.
    */
-  async step<T>(name: string, work: () => T, ...none: never[]): Promise<Awaited<T>> {
-    checkNoOptions(none);
-    if (typeof name !== "string") throw new TypeError("the name of a step must be a string");
-    if (typeof work !== "function") throw new TypeError("a step needs a function, which it calls");
-    return (await this.#steps.step(name, work)) as Awaited<T>;
+  step<T>(name: string, work: () => T, ...none: never[]): Promise<Awaited<T>> {
+    return awaitable(async (): Promise<Awaited<T>> => {
+      checkNoOptions(none);
+      if (typeof name !== "string") throw new TypeError("the name of a step must be a string");
+      if (typeof work !== "function")
+        throw new TypeError("a step needs a function, which it calls");
+      return (await this.#steps.step(name, work)) as Awaited<T>;
+    });
   }
 
   /**
@@ -170,22 +183,28 @@ export class Job<R = Row> {
    * writes outside of steps. It runs again from the top after the signal, or after the timeout, at
    * which this throws `WaitTimeout`.
    */
-  async waitFor<T = unknown>(name: string, options: WaitOptions = {}): Promise<T> {
-    return (await this.waitForSignal<T>(name, options)).value;
+  waitFor<T = unknown>(name: string, options: WaitOptions = {}): Promise<T> {
+    return awaitable(async () => {
+      return (await this.waitForSignal<T>(name, options)).value;
+    });
   }
 
   /** Works like `waitFor`, and also returns the sender. */
-  async waitForSignal<T = unknown>(name: string, options: WaitOptions = {}): Promise<Signal<T>> {
-    const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
-    if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
-    return (await this.#steps.waitFor(name, timeoutSeconds)) as Signal<T>;
+  waitForSignal<T = unknown>(name: string, options: WaitOptions = {}): Promise<Signal<T>> {
+    return awaitable(async () => {
+      const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
+      if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
+      return (await this.#steps.waitFor(name, timeoutSeconds)) as Signal<T>;
+    });
   }
 
   /** Ends the handler as `waitFor` does. It runs again after this time, at most 366 days. */
-  async sleep(seconds: number, ...none: never[]): Promise<void> {
-    checkNoOptions(none);
-    if (!Number.isFinite(seconds)) throw new TypeError("the seconds must be a finite number");
-    await this.#steps.sleep(seconds);
+  sleep(seconds: number, ...none: never[]): Promise<void> {
+    return awaitable(async () => {
+      checkNoOptions(none);
+      if (!Number.isFinite(seconds)) throw new TypeError("the seconds must be a finite number");
+      await this.#steps.sleep(seconds);
+    });
   }
 
   /** Runs a query now, as the message's user or `asUser`. It does not see the job's writes. */

@@ -4,6 +4,7 @@ import { once, type Api } from "./api.js";
 import type { Claims } from "./claims.js";
 import { Cancelled, DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
 import { describe, isA } from "./failure.js";
+import { expectRejection } from "./rejections.js";
 import type { RequestOptions } from "./request.js";
 import { WorkSpan } from "./spans.js";
 import { literal, qualified, statement, type Statement } from "./sql.js";
@@ -25,6 +26,7 @@ export interface Message {
   topic_id: string;
   partition_id: number;
   offset: number;
+  timestamp_ms: number;
   payload: unknown;
   op: string;
   deliveries: number;
@@ -48,6 +50,11 @@ export interface Step {
   sender: string | null;
 }
 
+interface GroupOptions {
+  backoff_ms: number;
+  max_deliveries: number | null;
+}
+
 const BACKOFF_MAX_SECONDS = 300;
 /** The longest delay that a node accepts in a nack. */
 const DELAY_MAX_SECONDS = 12 * 3600;
@@ -68,6 +75,11 @@ export class Lease {
   isWaiting = false;
   /** True if the message is cancelled. The lease still lasts for a grace time. */
   isCancelled = false;
+  /** True if the message returns to its group before a new step, once `isWorkerStopping`. */
+  stopsBetweenSteps = false;
+  isWorkerStopping = (): boolean => false;
+  /** The errors that each attempt would get again. They reject the message. */
+  readonly incurable = new WeakSet<object>();
   /** The span of the run, once it has begun. */
   span = WorkSpan.NONE;
   readonly #brief: RequestOptions;
@@ -111,6 +123,7 @@ export class Lease {
 
   /** Cancels the work on the message. */
   cancel(reason: unknown): void {
+    expectRejection(reason);
     this.#end.abort(reason);
     this.#interrupt.abort(reason);
   }
@@ -122,6 +135,7 @@ export class Lease {
     const stopTimer = after(seconds, () => this.#lose(reason));
     onAbort(this.signal, stopTimer);
     this.isCancelled = true;
+    expectRejection(reason);
     this.#interrupt.abort(reason);
   }
 
@@ -211,13 +225,24 @@ export class Lease {
       const seconds = Math.min(reason.seconds, DELAY_MAX_SECONDS);
       return nack({ delay_ms: Math.round(seconds * 1000), count_attempt: false });
     }
-    const fields = isA(reason, Reject) ? { reject: true } : await this.#backoff();
+    const fields = this.#rejects(reason) ? { reject: true } : await this.#backoff();
     try {
       await nack({ ...fields, error: describe(reason) });
     } catch (error) {
       if (!(error instanceof DuetError) || error instanceof LeaseLost) throw error;
       await nack({ ...fields, error: `the text of the error was refused: ${describe(error)}` });
     }
+  }
+
+  /** Returns true if the group gives the message up when its handler throws this. */
+  async isLastFailure(reason: unknown): Promise<boolean> {
+    if (this.signal.aborted || !this.isFailure(reason)) return false;
+    if (this.#rejects(reason)) return true;
+    return this.message.deliveries >= ((await this.#groupOptions())?.max_deliveries || Infinity);
+  }
+
+  #rejects(reason: unknown): boolean {
+    return isA(reason, Reject) || this.incurable.has(reason as object);
   }
 
   async #commit(
@@ -245,15 +270,18 @@ export class Lease {
 
   /** Returns a delay, unless the group is known to have a backoff or a limit on attempts. */
   async #backoff(): Promise<object> {
+    const options = await this.#groupOptions();
+    if (options?.backoff_ms || options?.max_deliveries) return {};
+    return { delay_ms: Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS) * 1000 };
+  }
+
+  async #groupOptions(): Promise<GroupOptions | null | undefined> {
     const { api, group } = this.claims;
     const sql = `SELECT options::jsonb AS options FROM system.consumer_groups
                  WHERE topic_id = $1 AND group_id = $2 LIMIT 1`;
     const asking = api.sql(statement(sql, [this.message.topic_id, group]));
     const [body] = await asking.catch(() => []);
-    type Group = { options: { backoff_ms: number; max_deliveries: number | null } | null };
-    const options = api.result<Group>(body).rows[0]?.options;
-    if (options?.backoff_ms || options?.max_deliveries) return {};
-    return { delay_ms: Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS) * 1000 };
+    return api.result<{ options: GroupOptions | null }>(body).rows[0]?.options;
   }
 
   async #noticingLoss<T>(request: Promise<T>): Promise<T> {

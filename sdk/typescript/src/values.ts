@@ -72,14 +72,18 @@ function jsonPart(_: string, part: unknown): unknown {
 const JSON_TYPES = ["Undefined", "Null", "Boolean", "Number", "String", "Array", "Object"];
 
 /** Works like `json`, but throws a TypeError for a part that JSON would lose, such as a Map. */
-export function strictJson(value: unknown, subject: string): string {
+export function strictJson(
+  value: unknown,
+  subject: string,
+  expand = (object: object): object => object,
+): string {
   try {
     return JSON.stringify(value ?? null, (name, given: unknown) => {
       const part = jsonPart(wellFormed(name), given);
       if (typeof part === "string") return wellFormed(part);
       if (typeof part === "number" && !Number.isFinite(part)) throw new Error(`it has ${part}`);
       if (!JSON_TYPES.includes(typeName(part))) throw new Error(`it has a ${typeName(part)}`);
-      return part;
+      return typeName(part) === "Object" ? expand(part as object) : part;
     });
   } catch (cause) {
     throw new TypeError(`${subject} is not JSON: ${(cause as Error).message}`, { cause });

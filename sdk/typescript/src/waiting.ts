@@ -67,6 +67,13 @@ export async function pause(seconds: number, signal?: AbortSignal): Promise<void
   }
 }
 
+const { setImmediate } = globalThis as { setImmediate?: (action: () => void) => void };
+
+/** Resolves after all reactions to settled promises have run. */
+export function nextTask(): Promise<void> {
+  return setImmediate ? new Promise((resolve) => setImmediate(resolve)) : pause(0);
+}
+
 /** Returns the seconds to wait after this many failures in a row. */
 export function backoff(failures: number): number {
   return Math.min(1, 0.05 * 2 ** failures) * (0.5 + Math.random() / 2);

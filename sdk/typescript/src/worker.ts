@@ -9,6 +9,7 @@ import { checkHandler, handle, type Handler } from "./handler.js";
 import { Lease } from "./lease.js";
 import { checked, FLAG, FUNCTION, NUMBER } from "./options.js";
 import { notify, stopAtSignals } from "./platform.js";
+import { ignoreExpectedRejections } from "./rejections.js";
 import { LASTING } from "./request.js";
 import { Sender } from "./sender.js";
 import { Shutdown } from "./shutdown.js";
@@ -26,12 +27,14 @@ export interface WorkerOptions {
   graceSeconds?: number;
   /** The time after which a handler is cancelled, and its attempt fails. Default: no limit. */
   timeoutSeconds?: number;
+  /** After `stop`, returns each job before its next step, at no cost in attempts. */
+  stopBetweenSteps?: boolean;
   /** Gets the errors after which the worker goes on. Default: `console.error`. */
   onError?: (description: string, error: unknown) => void;
 }
 
 export interface RunOptions {
-  /** With `false`, SIGTERM and SIGINT are left to the program. */
+  /** With `false`, SIGTERM, SIGINT and unhandled rejections are left to the program. */
   signals?: boolean;
 }
 
@@ -40,6 +43,7 @@ const OPTIONS = {
   leaseSeconds: NUMBER,
   graceSeconds: NUMBER,
   timeoutSeconds: NUMBER,
+  stopBetweenSteps: FLAG,
   onError: FUNCTION,
 };
 
@@ -77,6 +81,7 @@ export class Worker<R = Row> {
       leaseSeconds: 15,
       graceSeconds: 25,
       timeoutSeconds: Infinity,
+      stopBetweenSteps: false,
       onError: (description, error) => console.error("%s", description, error),
       ...checked(options, OPTIONS),
     };
@@ -123,6 +128,7 @@ export class Worker<R = Row> {
   async #run(options: RunOptions, begin: () => Promise<void>[]): Promise<void> {
     const { signals = true } = checked(options, { signals: FLAG });
     const ignoreSignals = signals ? stopAtSignals(() => this.stop()) : undefined;
+    const heedRejections = signals ? ignoreExpectedRejections() : undefined;
     const finish = this.#shutdown.enter();
     // Polls and jobs are no part of a span in which the program has started the worker.
     const polls = await Promise.allSettled(withSpan(undefined, begin));
@@ -133,6 +139,7 @@ export class Worker<R = Row> {
     }
     finish();
     ignoreSignals?.();
+    heedRejections?.();
     for (const poll of polls) if (poll.status === "rejected") throw poll.reason;
   }
 
@@ -224,6 +231,8 @@ export class Worker<R = Row> {
     const { partition_id: partition, offset } = lease.message;
     const name = `message ${partition}:${offset} of ${this.topic}`;
     const { handlers, commits } = this.#shutdown;
+    lease.stopsBetweenSteps = this.#options.stopBetweenSteps;
+    lease.isWorkerStopping = () => this.#isStopping;
     void lease.keep();
     const unwatch = this.#cancels.watch(lease);
     const span = lease.beginSpan();
@@ -235,7 +244,9 @@ export class Worker<R = Row> {
       lease.signal.throwIfAborted();
       const commit = span.run(() => lease.commit(done, !this.#isStopping));
       return await abortable(commit, commits);
-    } catch (error) {
+    } catch (thrown) {
+      // The handler may have wrapped the error that returns its job between steps.
+      const error = isA(lease.signal.reason, RetryLater) ? lease.signal.reason : thrown;
       lease.end();
       if (lease.isWaiting) return undefined;
       // A cancelled handler may throw anything, but a commit that fails is still worth a report.

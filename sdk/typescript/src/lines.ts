@@ -1,7 +1,7 @@
 // The column `chunks` of tokens. The rows of an attempt together have one chunk in each line.
 
 import { BEGIN, DELTAS, EMPTY, MessageBuilder, type ChatMessage, type Part } from "./parts.js";
-import { repaired } from "./values.js";
+import { json, repaired } from "./values.js";
 
 /** Collects the chunks of one call of `job.stream`. */
 export class LineWriter {
@@ -24,12 +24,13 @@ export class LineWriter {
     return JSON.parse(JSON.stringify(this.#builder.message), repair) as ChatMessage;
   }
 
-  /** Returns the text that a chunk adds to the answer. Throws the text of an error. */
+  /** Returns the text that a chunk adds to the answer. Throws if the model has failed. */
   add(original: Part): string {
     // The source may change its objects later.
-    const chunk = JSON.parse(JSON.stringify(original)) as Part;
+    const chunk = JSON.parse(json(original)) as Part;
     const { type, id, toolCallId } = chunk;
-    if (type === "error") throw new Error(`the model has failed: ${String(chunk.errorText)}`);
+    const failure = failureOf(chunk);
+    if (failure !== undefined) throw new Error(`the model has failed: ${failure}`);
     const field = DELTAS[type];
     const delta = field ? chunk[field] : "";
     if (typeof delta !== "string") {
@@ -53,6 +54,13 @@ export class LineWriter {
     this.#waiting = [];
     return lines.join("");
   }
+}
+
+/** Returns the text of a chunk after which the answer is incomplete against the program's will. */
+function failureOf({ type, errorText, finishReason, reason }: Part): string | undefined {
+  if (type === "error") return String(errorText);
+  if (type === "finish" && finishReason === "error") return "it has finished with an error";
+  if (type === "abort" && /timeout|timed out/i.test(String(reason))) return String(reason);
 }
 
 /** Builds a message from the rows of an attempt, which can end within a line. */

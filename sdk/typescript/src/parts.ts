@@ -161,7 +161,10 @@ export class MessageBuilder {
     const side = /^tool-output|error$/.test(type) ? "result" : "call";
     const provided = { [`${side}ProviderMetadata`]: chunk.providerMetadata };
     const common = defined({ title, toolMetadata, providerExecuted, ...provided });
-    this.#put(isNew ? -1 : at, { ...part, ...common, ...changes });
+    // The repair of a call can change its tool.
+    const name = part.type === "dynamic-tool" ? { toolName } : { type: `tool-${String(toolName)}` };
+    const renamed = toolName === undefined ? {} : name;
+    this.#put(isNew ? -1 : at, { ...part, ...renamed, ...common, ...changes });
   }
 
   #part(at: number, { type }: Part): Part {

@@ -87,6 +87,17 @@ test("each prefix of a stream gives the same message as in ai, and so do its chu
   assert.equal(live.filter(({ type }) => type === "reset-step").length, 1);
 });
 
+test("a repaired call gets the name of its tool", async () => {
+  for (const dynamic of [undefined, true]) {
+    const chunks = [
+      CHUNKS[0],
+      { type: "tool-input-start", ...call("a", { toolName: "Lok", dynamic }) },
+      { type: "tool-input-available", ...call("a", { input: {}, dynamic }) },
+    ];
+    assert.deepEqual(build(chunks).message, await read(chunks));
+  }
+});
+
 test("adjacent deltas share a line, and a row can end anywhere", () => {
   const writer = build(CHUNKS);
   const lines = writer.take();

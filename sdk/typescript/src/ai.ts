@@ -15,7 +15,7 @@ import { approvals, type Approval } from "./parts.js";
 import { abortable } from "./waiting.js";
 
 export { waitForApprovals } from "./chat/approvals.js";
-export { toMessage } from "./chat/messages.js";
+export { toMessage } from "./chat/turns.js";
 export type { MessageRow, Tables } from "./chat/table.js";
 
 type Transport = ChatTransport<UIMessage>;

@@ -64,7 +64,9 @@ export function approvals(
   message: Pick<ChatMessage, "parts"> | null | undefined,
   state: "approval-requested" | "approval-responded",
 ): Approval[] {
-  return message?.parts.flatMap((part) => (part.state === state && approvalOf(part)) || []) ?? [];
+  // Without policies, a user can store any JSON as a message.
+  const parts = Array.isArray(message?.parts) ? message.parts.filter(isRecord) : [];
+  return parts.flatMap((part) => (part.state === state && approvalOf(part)) || []);
 }
 
 /** Returns a message in which these requests for approval have their responses. */
@@ -77,6 +79,28 @@ export function responded<M extends ChatMessage>(message: M, responses: Approval
   return { ...message, parts };
 }
 
+const NO_RESULT = "The answer has ended without a result.";
+
+/** Returns true if the tool of a call runs, or will run without a response of the user. */
+export function isRunning(part: Part): boolean {
+  const { state, preliminary } = part;
+  if (state === "approval-responded") return approvalOf(part)?.approved === true;
+  return state === "input-available" || preliminary === true;
+}
+
+/** Returns a call that has failed. */
+export function failed(part: Part, errorText = NO_RESULT): Part {
+  const { input = {} } = part;
+  const approval = approvalOf(part)?.approved ? part.approval : undefined;
+  const partial = { rawInput: undefined, output: undefined, preliminary: undefined };
+  return defined({ ...part, ...partial, state: "output-error", input, approval, errorText });
+}
+
+/** Fails a call that is being written or run. Returns other parts unchanged. */
+export function withoutResult(part: Part): Part {
+  return part.state === "input-streaming" || isRunning(part) ? failed(part) : part;
+}
+
 /** Returns a message in which no text grows any more, and no call waits for or with an approval. */
 export function ended(message: ChatMessage): ChatMessage {
   const parts = message.parts.map((part) => {
@@ -84,7 +108,7 @@ export function ended(message: ChatMessage): ChatMessage {
     if (state === "streaming") return { ...part, state: "done" };
     if (state !== "approval-requested" && state !== "approval-responded") return part;
     return approval?.approved
-      ? { ...part, state: "output-error", errorText: "The answer has ended without a result." }
+      ? failed(part)
       : { ...part, state: "output-denied", approval: { ...approval, approved: false } };
   });
   return { ...message, parts };

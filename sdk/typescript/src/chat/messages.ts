@@ -22,20 +22,11 @@ export function questionOf(id: string): string | undefined {
   return id.endsWith(ANSWER) ? id.slice(0, -ANSWER.length) : undefined;
 }
 
-/**
- * Returns the message of a row. Its id and role never come from `ui_message`, which a user writes
- * for a question. If the `question` of an answer was stopped, the answer asks for no approval.
- * The attachment is only in `metadata.attachment`.
- */
-export function toMessage(row: MessageRow, question?: MessageRow): UIMessage {
-  return messageWithFile(row, undefined, question);
-}
-
-/** Same as `toMessage`, but with a `url` the attachment is also a file part. */
+/** Returns the message of a row as a page shows it. With a `url`, the attachment is a file part. */
 export function messageWithFile(row: MessageRow, url?: string, question?: MessageRow): UIMessage {
   const { body: text, reply_to: answered, attachment, error, ui_message: whole } = row;
   const stored = Array.isArray(whole?.parts) ? whole : undefined;
-  let parts: Part[] = stored?.parts ?? [{ type: "text", text }];
+  let parts: Part[] = stored?.parts.filter(isRecord) ?? [{ type: "text", text }];
   const at = parts.findIndex((part) => part.url === FILE);
   if (attachment && url) {
     const { mime: mediaType, name: filename } = attachment;
@@ -84,7 +75,7 @@ export async function toQuestion(
   const isWanted = named === undefined ? !hadPart : named?.sha256 === stored?.sha256;
   const isKept = stored !== null && (isUnchanged || isWanted);
   // The attachment may have no part, and a further file must not take its place then.
-  const candidates = earlier && isKept ? without(files, toMessage(earlier).parts) : files;
+  const candidates = earlier && isKept ? without(files, messageWithFile(earlier).parts) : files;
   const own =
     files.find(({ url }) => stored && url === urlOf(stored)) ??
     candidates.find(({ url }) => /^(data|blob):/.test(url as string));
@@ -135,7 +126,11 @@ export async function completeAnswers(
   for (const { asked, question } of gaps) {
     const row = answers.get(question);
     if (!row) continue;
-    const whole = toMessage(row, isFinal(row) ? undefined : await table.find(question));
+    const whole = messageWithFile(
+      row,
+      undefined,
+      isFinal(row) ? undefined : await table.find(question),
+    );
     const at = messages.indexOf(asked) + 1;
     if (at === 0) continue;
     if (isFinal(row)) partial.delete(question);

@@ -22,6 +22,7 @@ from ._errors import (
 from ._job import AsyncJob
 from ._json import Json
 from ._live import Change
+from ._parts import ChatMessage, text_of
 from ._sql import Result
 from ._steps import Signal
 from ._sync import Client, Job, Transaction, Worker
@@ -37,6 +38,7 @@ __all__ = [
     "AuthenticationError",
     "Cancelled",
     "Change",
+    "ChatMessage",
     "Client",
     "ConstraintViolation",
     "Error",
@@ -58,4 +60,5 @@ __all__ = [
     "WaitTimeout",
     "Worker",
     "WriteConflict",
+    "text_of",
 ]

@@ -8,10 +8,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from threading import get_ident
-from typing import Any, Literal
+from typing import Any, Literal, overload
 
+from ._chunks import Chunk, Unset
 from ._lease import Lease
 from ._options import check_values
+from ._parts import ChatMessage
 from ._sender import Sender
 from ._sources import read_async
 from ._sql import Params, Result, statement
@@ -187,6 +189,7 @@ class AsyncJob(Message):
         download = partial(self._lease.api.download, table, file, self.user, is_background=True)
         return await self._lease.during_handler(download)
 
+    @overload
     async def stream(
         self,
         tokens: AsyncIterable[str],
@@ -195,14 +198,42 @@ class AsyncJob(Message):
         question: object = None,
         columns: Mapping[str, object] | None = None,
         as_user: bool | str = True,
-    ) -> str:
+    ) -> str: ...
+
+    @overload
+    async def stream(
+        self,
+        tokens: AsyncIterable[Chunk],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
+        message: ChatMessage | None = ...,
+    ) -> ChatMessage: ...
+
+    async def stream(
+        self,
+        tokens: AsyncIterable[object],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
+        message: ChatMessage | Unset | None = Unset.UNSET,
+    ) -> str | ChatMessage:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.
 
         Each row names the `question`, by default the column `id` of the message, and has the values
         of further `columns`. It is written as in `write`, so as the worker if the message has no
         user. After a cancel, it reads no further token, and returns the text so far.
+
+        For chunks of the AI SDK it returns their message, which continues `message`. Pass that even
+        as None, or a source without any chunk gives "".
         """
         with closing(self._writer(into, question, columns, as_user)) as writer:
+            if message is not Unset.UNSET:
+                writer.use_chunks(message)
             await read_async(tokens, writer)
             return await writer.finish()
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterable, Iterable
 from ._tokens import TokenWriter
 
 
-async def read_async(tokens: AsyncIterable[str], writer: TokenWriter) -> None:
+async def read_async(tokens: AsyncIterable[object], writer: TokenWriter) -> None:
     """Adds the tokens to the writer. A source that has to stop gets CancelledError."""
     lease, scope = writer.lease, asyncio.timeout(None)
     if lease.is_interrupted:
@@ -23,7 +23,7 @@ async def read_async(tokens: AsyncIterable[str], writer: TokenWriter) -> None:
             raise
 
 
-def read_blocking(tokens: Iterable[str], writer: TokenWriter) -> None:
+def read_blocking(tokens: Iterable[object], writer: TokenWriter) -> None:
     """Adds the tokens to the writer. It stops only at a token, as a thread cannot be woken."""
     lease = writer.lease
     if lease.is_interrupted:

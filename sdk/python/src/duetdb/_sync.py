@@ -14,14 +14,16 @@ from collections.abc import (
 )
 from contextlib import closing
 from threading import get_ident
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, TypeVar, Unpack, overload
 
+from ._chunks import Chunk, Unset
 from ._client import AsyncClient, ClientOptions, SqlOptions
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, Message
 from ._live import Change, Query
 from ._loop import background, in_thread, wait
 from ._notify import Key
+from ._parts import ChatMessage
 from ._signals import stop_at_signals
 from ._sources import read_blocking
 from ._sql import Params, Result
@@ -137,6 +139,7 @@ class Job(Message):
         """Returns the content of a file of the message's user, by default in its table."""
         return wait(self._job.download(file, table))
 
+    @overload
     def stream(
         self,
         tokens: Iterable[str],
@@ -145,14 +148,42 @@ class Job(Message):
         question: object = None,
         columns: Mapping[str, object] | None = None,
         as_user: bool | str = True,
-    ) -> str:
+    ) -> str: ...
+
+    @overload
+    def stream(
+        self,
+        tokens: Iterable[Chunk],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
+        message: ChatMessage | None = ...,
+    ) -> ChatMessage: ...
+
+    def stream(
+        self,
+        tokens: Iterable[object],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
+        message: ChatMessage | Unset | None = Unset.UNSET,
+    ) -> str | ChatMessage:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.
 
         Each row names the `question`, by default the column `id` of the message, and has the values
         of further `columns`. It is written as in `write`, so as the worker if the message has no
         user. After a cancel, it returns the text so far when the next token arrives.
+
+        For chunks of the AI SDK it returns their message, which continues `message`. Pass that even
+        as None, or a source without any chunk gives "".
         """
         with closing(self._job._writer(into, question, columns, as_user)) as writer:
+            if message is not Unset.UNSET:
+                writer.use_chunks(message)
             read_blocking(tokens, writer)
             return wait(writer.finish())
 

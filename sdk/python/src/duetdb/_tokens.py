@@ -6,9 +6,11 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextvars import copy_context
 from typing import Any, NamedTuple, TypeAlias
 
+from ._chunks import Chunks, not_a_token, to_cells, to_chunk
 from ._errors import Error, LeaseLost, Waiting, is_transient
 from ._json import dumps, join_surrogates, utf8
 from ._lease import Lease
+from ._parts import ChatMessage, ended
 from ._sql import identifier, qualified, statement
 from ._values import encode
 
@@ -71,15 +73,16 @@ class TokenWriter:
         self._values = [target.question, lease.id, *target.columns.values()]
         cells = ",".join(encode(value)[0] for value in self._values)
         self._row_head = utf8(f"[{cells},", "the question or a column")
-        head = {"table": target.table, "fence": lease.fence(), "columns": self._names}
-        if target.user is not None:
-            head["user"] = target.user
-        self._write_head = utf8(dumps(head)[:-1], "a name")
+        self._write_head = self._head()
+        # Set if the tokens are chunks of the AI SDK instead of strings.
+        self._chunks: Chunks | None = None
+        self._has_strings = False
         # The tokens that are in no row yet. Only the event loop removes some for a row.
-        self._tokens: list[str] = []
+        self._tokens: list[Any] = []
         # The first half of a surrogate pair, which waits for the next token.
         self._half = ""
-        self._rows: list[tuple[int, str]] = []
+        # The `n` of each row, with its text and, if the stream has any, its chunks.
+        self._rows: list[tuple[int, list[str]]] = []
         # The number of rows that the current node has accepted, and that any node has.
         self._sent = self._accepted = 0
         self._rewinds = 0
@@ -92,10 +95,31 @@ class TokenWriter:
         self._task: asyncio.Task[None] | None = None
         self._outcome: asyncio.Future[Exception | None] | None = None
 
-    def add(self, token: str) -> None:
+    def use_chunks(self, message: ChatMessage | None) -> None:
+        """Lets the stream continue a message, or begin one. Call it before the first token."""
+        self._chunks = Chunks(message)
+        self._names.append("chunks")
+        self._write_head = self._head()
+        self._tokens.append(self._chunks.begin)
+        self._wake()
+
+    def _head(self) -> bytes:
+        head = {"table": self.table, "fence": self.lease.fence(), "columns": self._names}
+        if self._user is not None:
+            head["user"] = self._user
+        return utf8(dumps(head)[:-1], "a name")
+
+    def add(self, token: object) -> None:
         """Adds a token without waiting. Raises the error of an earlier write."""
-        if not isinstance(token, str):
-            raise TypeError(f"a token must be a str, not {type(token).__name__}")
+        if not (self._chunks or self._has_strings or isinstance(token, str)):
+            token = to_chunk(token)
+            self.use_chunks(None)
+        if self._chunks:
+            token = self._chunks.add(token)
+        elif isinstance(token, str):
+            self._has_strings = True
+        else:
+            raise not_a_token(token)
         self.lease.check()
         if self._error:
             raise self._error
@@ -104,15 +128,18 @@ class TokenWriter:
         if not self._task:
             self._wake()
 
-    async def finish(self) -> str:
-        """Waits until a node has accepted the last row, and returns the whole text."""
+    async def finish(self) -> str | ChatMessage:
+        """Waits until a node has accepted the last row, and returns the whole text or message."""
         self._has_ended = True
+        is_cut_short = self.lease.is_interrupted
         self._cut()
         self._advance()
         await self.lease.during_handler(self._is_over.wait)
         if self._error:
             raise self._error
-        return "".join(text for _, text in self._rows)
+        if self._chunks:
+            return ended(self._chunks.message) if is_cut_short else self._chunks.message
+        return "".join(cells[0] for _, cells in self._rows)
 
     def close(self) -> None:
         """Drops the tokens that are in no row. Rows are still sent, so that `n` has no gap."""
@@ -132,8 +159,8 @@ class TokenWriter:
             return None
         self._cut()
         rows, size = [], 0
-        for n, text in self._rows[self._sent : self._sent + _WRITE_ROWS]:
-            rows.append(b"%b%d,%b]" % (self._row_head, n, dumps(text).encode()))
+        for n, cells in self._rows[self._sent : self._sent + _WRITE_ROWS]:
+            rows.append(b"%b%d,%b]" % (self._row_head, n, ",".join(map(dumps, cells)).encode()))
             size += len(rows[-1])
             if size >= _WRITE_BYTES:
                 break
@@ -185,15 +212,17 @@ class TokenWriter:
         # Another thread may append meanwhile.
         tokens = self._tokens[:]
         del self._tokens[: len(tokens)]
-        text, self._half = self._half + "".join(tokens), ""
+        text, lines = to_cells(tokens) if self._chunks else ("".join(tokens), "")
+        text, self._half = self._half + text, ""
         if not text.isascii():
             if not self._has_ended and "\ud800" <= text[-1] <= "\udbff":
                 text, self._half = text[:-1], text[-1]
             text = join_surrogates(text)
-        for at in range(0, 0 if self._error else len(text), _ROW_CHARACTERS):
+        columns = [text, lines] if self._chunks else [text]
+        for at in range(0, 0 if self._error else max(map(len, columns)), _ROW_CHARACTERS):
             n = self._numbers.get(self._key, 0)
             self._numbers[self._key] = n + 1
-            self._rows.append((n, text[at : at + _ROW_CHARACTERS]))
+            self._rows.append((n, [each[at : at + _ROW_CHARACTERS] for each in columns]))
 
     def _advance(self) -> None:
         if self._task or self._error:
@@ -252,8 +281,8 @@ class TokenWriter:
             self._cut()
             if self._sent < len(self._rows):
                 self._next_commit_at = time.monotonic() + PAUSE_SECONDS
-                n, text = self._rows[self._sent]
-                params = [*self._values, next(self.lease.token_numbers) if is_ordinary else n, text]
-                await self.lease.write(statement(sql, params, self._user))
+                n, cells = self._rows[self._sent]
+                n = next(self.lease.token_numbers) if is_ordinary else n
+                await self.lease.write(statement(sql, [*self._values, n, *cells], self._user))
                 self._sent += 1
                 self._accepted = max(self._accepted, self._sent)

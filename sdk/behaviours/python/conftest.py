@@ -3,8 +3,16 @@ from functools import partial
 
 import pytest
 from helpers import Awaited, work_async
+from provider import started_provider
 
 from harness import group, until
+
+
+@pytest.fixture(scope="session")
+def llm():
+    """The local provider of a model."""
+    with started_provider() as provider:
+        yield provider
 
 
 @pytest.fixture(params=["threads", "asyncio"])

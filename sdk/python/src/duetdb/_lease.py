@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import os
 import socket
 import time
@@ -33,11 +34,18 @@ _DELAY_MAX_SECONDS = 12 * 3600
 # A request is given up when it has failed this often and this long although the cluster works.
 _HOPELESS_FAILURES = 3
 _HOPELESS_SECONDS = 60
+# The server's default of `max_deliveries` for a group with a dead-letter topic.
+_DEAD_LETTER_ATTEMPTS = 5
 
 
 def worker_name() -> str:
     """Returns the host and the process id, by which the history of a group names this worker."""
     return f"{socket.gethostname()[:60]}:{os.getpid()}"
+
+
+def _attempts_max(options: Mapping[str, Any]) -> float:
+    default = _DEAD_LETTER_ATTEMPTS if options.get("dead_letter") else math.inf
+    return options.get("max_deliveries") or default
 
 
 class Lease:
@@ -264,21 +272,32 @@ class Lease:
         details: dict[str, Any] = {"error": describe(reason)}
         if isinstance(reason, Reject):
             return details | {"reject": True}
-        options = await self.group_options()
-        is_incurable = any(cause is each for cause in causes(reason) for each in self.incurable)
-        # A group that never gives a message up keeps it until the handler is repaired.
-        if is_incurable and (options.get("dead_letter") or options.get("max_deliveries")):
+        options = await self._group_options()
+        if self._is_hopeless(reason, options):
             details["reject"] = True
         elif not options.get("backoff_ms") and not options.get("max_deliveries"):
             seconds = 2 ** min(self.message["deliveries"] - 1, 9)
             details["delay_ms"] = min(seconds, _BACKOFF_MAX_SECONDS) * 1000
         return details
 
+    async def gives_up(self, reason: BaseException) -> bool:
+        """Returns true if the message gets no further attempt after this failure."""
+        if isinstance(reason, Reject | RetryLater | LeaseLost):
+            return isinstance(reason, Reject)
+        options = await self._group_options()
+        is_last = self.message["deliveries"] >= _attempts_max(options)
+        return is_last or self._is_hopeless(reason, options)
+
+    def _is_hopeless(self, reason: BaseException, options: Mapping[str, object]) -> bool:
+        is_incurable = any(cause is each for cause in causes(reason) for each in self.incurable)
+        # A group that never gives a message up keeps it until the handler is repaired.
+        return is_incurable and _attempts_max(options) < math.inf
+
     async def _nack(self, fields: dict[str, Any]) -> None:
         request = self._request("nack", fields, new_key())
         await self._outlast(lambda: self.api.transport.send(request))
 
-    async def group_options(self) -> dict[str, Any]:
+    async def _group_options(self) -> dict[str, Any]:
         """Returns the options of the group, or none if they cannot be read."""
         sql = """SELECT options::jsonb AS options FROM system.consumer_groups
                  WHERE topic_id = $1 AND group_id = $2 LIMIT 1"""

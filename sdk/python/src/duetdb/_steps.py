@@ -24,8 +24,25 @@ RESULT_MAX_BYTES = 1024 * 1024
 # The steps of a failed handler have this long to commit. One may wait for the code that has failed.
 _FINISH_SECONDS = 60
 
-# The job that the running code works for, and the writes of its step or of its handler.
-_current: ContextVar[tuple[Lease, Writes] | None] = ContextVar("duetdb", default=None)
+
+class _Scope(NamedTuple):
+    """Code that can have steps and waits: the handler, or the step of an agent's tool."""
+
+    #: The start of their names.
+    prefix: str
+    #: The steps that have failed and have not succeeded since, the latest last.
+    failed: list[str]
+
+
+class _Caller(NamedTuple):
+    """The handler or the step that the running code belongs to."""
+
+    lease: Lease
+    writes: Writes
+    scope: _Scope | None
+
+
+_current: ContextVar[_Caller | None] = ContextVar("duetdb", default=None)
 
 
 class Signal(NamedTuple):
@@ -43,6 +60,7 @@ class Step(NamedTuple):
     name: str
     writes: Writes
     thread: int
+    is_nested: bool
 
 
 class Steps:
@@ -52,10 +70,11 @@ class Steps:
         self._lease = lease
         self._loop = asyncio.get_running_loop()
         self._names: set[str] = set()
-        # The steps that have failed and have not succeeded since, the latest last.
-        self._failed: list[str] = []
+        self._top = _Scope("", [])
         self._names_lock = threading.Lock()
         self._running: set[Step] = set()
+        # The running steps that can contain others. A wait ends them instead of awaiting them.
+        self._containers: set[Step] = set()
         self._step_ended = asyncio.Event()
         # The records of earlier runs by their names, once they are read.
         self._stored: dict[str, Row] | None = None
@@ -75,7 +94,7 @@ class Steps:
 
     def begin_handler(self) -> None:
         """Notes that the current thread or task is the handler's."""
-        _current.set((self._lease, self._lease.writes))
+        _current.set(_Caller(self._lease, self._lease.writes, self._top))
         self._order.home = threading.get_ident()
 
     async def finish_running(self) -> None:
@@ -87,36 +106,45 @@ class Steps:
 
     def writes(self) -> Writes:
         """Returns the writes of the caller's step, or those of the job outside of steps."""
-        writes = self._writes_of_context()
-        if writes is None and self._running:
+        caller = self._caller()
+        if caller is None and (self._running or self._containers):
             # A write that missed its step would be lost at the next wait or failure.
             raise RuntimeError(
                 "job.write was called in another thread while a step runs, so it is unknown "
                 "whether it belongs to the step; run the thread's function with "
                 "contextvars.copy_context().run"
             )
-        return writes or self._lease.writes
+        return caller.writes if caller else self._lease.writes
 
     @contextmanager
-    def running(self, name: str, function: object) -> Iterator[Step]:
-        """Yields a step, which gets the writes that are made inside the block."""
+    def running(self, name: str, function: object, prefix: str = "") -> Iterator[Step]:
+        """Yields a step, which gets the writes that are made inside the block.
+
+        With a prefix for their names, the block can have steps and waits. A later block with the
+        same prefix gets their results.
+        """
         _check_name(name)
         if not callable(function):
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
-        with self._named(name) as free:
-            step = Step(free, Writes(), threading.get_ident())
-            self._running.add(step)
+        scope = self._scope(name)
+        running = self._containers if prefix else self._running
+        with self._named(scope.prefix + name) as free:
+            step = Step(free, Writes(), threading.get_ident(), scope is not self._top)
+            running.add(step)
             self._is_concurrent |= len(self._running) > 1
-            outside = _current.set((self._lease, step.writes))
+            inner = _Scope(prefix, []) if prefix else None
+            outside = _current.set(_Caller(self._lease, step.writes, inner))
             has_failed = True
             try:
                 yield step
                 has_failed = False
             finally:
-                self._note_outcome(free, has_failed)
+                self._note_outcome(scope, free, has_failed)
+                if prefix:
+                    self._free_names(prefix)
                 _close(step)
                 step.writes.discard()
-                self._running.discard(step)
+                running.discard(step)
                 self._loop.call_soon_threadsafe(self._step_ended.set)
                 _current.reset(outside)
 
@@ -141,7 +169,7 @@ class Steps:
         Raises Cancelled or RetryLater if the job must not begin a step.
         """
         record = await self._find(step.name, step.thread)
-        if not record and self.stops_between and self.stopping.is_set():
+        if not (record or step.is_nested) and self.stops_between and self.stopping.is_set():
             self.has_stopped = True
             # A handler that retries every error at once must not block the event loop.
             await asyncio.sleep(0)
@@ -177,6 +205,9 @@ class Steps:
             raise
         async with self._turn:
             stored = await self._commit(step, text)
+        if step.is_nested and self._stored is not None:
+            self._order.extend([step.name])
+            self._stored[step.name] = {"state": "done", "result": loads(text)}
         if self._is_concurrent or not self._order.is_empty:
             await self._order.turn(step.name, step.thread)
         return stored
@@ -210,14 +241,20 @@ class Steps:
         """Returns if the sleep is over, and otherwise raises Waiting."""
         await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)}, thread)
 
-    def _note_outcome(self, name: str, has_failed: bool) -> None:
+    def _note_outcome(self, scope: _Scope, name: str, has_failed: bool) -> None:
         with self._names_lock:
-            others = [each for each in self._failed if each != name]
-            self._failed = [*others, name] if has_failed else others
+            others = [each for each in scope.failed if each != name]
+            scope.failed[:] = [*others, name] if has_failed else others
+
+    def _free_names(self, prefix: str) -> None:
+        with self._names_lock:
+            self._names -= {each for each in self._names.copy() if each.startswith(prefix)}
 
     async def _wait(self, name: str, options: dict[str, object], thread: int) -> Row:
+        scope = self._scope(name)
         # A run in which the failed step succeeds may skip this wait.
-        with self._named("/".join([*self._failed[-1:], name])) as free:
+        prefix = "".join(f"{each}/" for each in scope.failed[-1:]) or scope.prefix
+        with self._named(prefix + name) as free:
             if record := await self._find(free, thread):
                 return record
             async with self._next_wait:
@@ -267,9 +304,6 @@ class Steps:
     @contextmanager
     def _named(self, name: str) -> Iterator[str]:
         """Yields the first free one of `name`, `name#2` and so on. A failure frees it again."""
-        self._check_handler()
-        if self._writes_of_context() not in (None, self._lease.writes):
-            raise RuntimeError(f"{name!r} is inside a step; move steps and waits out of steps")
         with self._names_lock:
             names = chain([name], (f"{name}#{n}" for n in count(2)))
             free = next(each for each in names if each not in self._names)
@@ -280,9 +314,18 @@ class Steps:
             self._names.discard(free)
             raise
 
-    def _writes_of_context(self) -> Writes | None:
-        current = _current.get()
-        return current[1] if current and current[0] is self._lease else None
+    def _scope(self, name: str) -> _Scope:
+        """Returns the scope of a new step or wait, or raises if the caller can have none."""
+        self._check_handler()
+        caller = self._caller()
+        scope = caller.scope if caller else self._top
+        if scope is None:
+            raise RuntimeError(f"{name!r} is inside a step; move steps and waits out of steps")
+        return scope
+
+    def _caller(self) -> _Caller | None:
+        caller = _current.get()
+        return caller if caller and caller.lease is self._lease else None
 
 
 def _close(step: Step) -> None:

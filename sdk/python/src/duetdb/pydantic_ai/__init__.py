@@ -1,0 +1,12 @@
+"""Answers the questions of a chat with an `Agent` of pydantic-ai. See docs/pydantic-ai.md."""
+
+from importlib.util import find_spec
+
+if find_spec("pydantic_ai") is None:
+    raise ImportError("pydantic-ai is missing; install duetdb with its extra `pydantic-ai`")
+
+from ._agent import chat_agent
+from ._answer import Tables
+from ._tools import ToolCall, tool_call
+
+__all__ = ["Tables", "ToolCall", "chat_agent", "tool_call"]

@@ -1,0 +1,248 @@
+"""Runs each call of a tool as a step, and stores its approval before it runs."""
+
+import logging
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import Any, TypeAlias
+
+from pydantic import ConfigDict, TypeAdapter
+from pydantic_ai import DeferredToolResults, ToolDenied
+from pydantic_ai.exceptions import (
+    ApprovalRequired,
+    ModelRetry,
+    SkipToolExecution,
+    ToolFailed,
+    ToolFailedError,
+    ToolRetryError,
+)
+from pydantic_ai.messages import FunctionToolResultEvent, ToolCallPart, ToolReturn, ToolReturnPart
+from pydantic_ai.ui.vercel_ai import VercelAIEventStream
+
+from .._chunks import to_chunk
+from .._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, WaitTimeout, is_transient
+from .._job import AsyncJob
+from .._json import dumps, join_surrogates, loads
+from .._parts import ChatMessage, Part
+from .._steps import RESULT_MAX_BYTES, Step
+from .._writes import Writes
+from ._answer import Answer, revised
+
+log = logging.getLogger("duetdb")
+
+#: The result of a tool's step. Its one field is `result`, `retry`, `error` or `needs_approval`.
+Outcome: TypeAlias = dict[str, Any]
+Execute: TypeAlias = Callable[[], Awaitable[Any]]
+
+# A longer reason of a user, or text of an error, is cut.
+_TEXT_MAX_CHARACTERS = 4000
+_NOT_STORED = "The tool has run, but its result is too large or is not JSON."
+# pydantic takes a configuration for a list, but not for a dataclass.
+_RESULTS = TypeAdapter(list[ToolReturn[Any]], config=ConfigDict(ser_json_bytes="base64"))
+
+
+@dataclass(frozen=True)
+class ToolCall:
+    """The call of a tool that is running."""
+
+    #: Its writes commit with the tool's result. The tool can have steps and waits.
+    job: AsyncJob
+    #: It is the same whenever this call runs again, and no other call has it.
+    idempotency_key: str
+
+
+_current: ContextVar[ToolCall] = ContextVar("duetdb tool call")
+
+
+def tool_call() -> ToolCall:
+    """Returns the job and the idempotency key. Raises RuntimeError outside of a tool."""
+    if call := _current.get(None):
+        return call
+    raise RuntimeError("tool_call() works only in a tool that chat_agent runs")
+
+
+class ToolSteps:
+    """The calls of tools in one run."""
+
+    def __init__(
+        self, answer: Answer, approval_seconds: float, explain: Callable[[Exception], str]
+    ) -> None:
+        self._answer = answer
+        self._approval_seconds = approval_seconds
+        self._explain = explain
+        self._turn_id = ""
+        # The names of this turn's calls by their ids. Another turn can use the same ids.
+        self._names: dict[str, str] = {}
+        self._uses: Counter[str] = Counter()
+        self._deferred: set[str] = set()
+
+    def begin_turn(self, turn_id: str) -> None:
+        self._turn_id, self._names = turn_id, {}
+
+    async def execute(self, call: ToolCallPart, execute: Execute) -> ToolReturn[Any]:
+        """Returns or raises what the tool did, which runs only if that is not stored."""
+        steps, name = self._answer.job._steps, self._name(call)
+        own = f"{name}:approved" if name in self._deferred else name
+        with steps.running(own, execute, f"{name}/") as step:
+            if record := await steps.find(step):
+                outcome = record["result"]
+            else:
+                with steps.traced(step):
+                    outcome = await self._run(step, call, execute)
+        self._answer.message = await self._show(call, outcome)
+        if "needs_approval" in outcome:
+            self._deferred.add(name)
+            raise ApprovalRequired
+        if "retry" in outcome:
+            raise ModelRetry(outcome["retry"])
+        if "error" in outcome:
+            raise ToolFailed(outcome["error"])
+        return _result(outcome)
+
+    async def note_result(self, result: ToolReturnPart) -> None:
+        """Shows the result of a call that has had no step, such as one with invalid input."""
+        self._answer.message = self._answer.continued(await self._chunks(result))
+
+    async def approve(self, calls: list[ToolCallPart]) -> DeferredToolResults:
+        """Stores the requests, waits for the user's responses, and stores those."""
+        answer, requests = self._answer, []
+        ids = {call.tool_call_id: self._secret("approval", call) for call in calls}
+        for call in calls:
+            named: Part = {"toolCallId": call.tool_call_id}
+            if answer.call(call.tool_call_id) is None:
+                hidden = {"type": "tool-input-available", "toolName": call.tool_name, "input": {}}
+                requests.append(named | hidden)
+            request = {"type": "tool-approval-request", "approvalId": ids[call.tool_call_id]}
+            requests.append(named | request)
+        # With numbered names, a job whose code has changed could take this turn for another.
+        name = self._name(calls[0]).removeprefix("tool:")
+        await answer.add(f"ask:{name}", requests)
+        results, responses = DeferredToolResults(), []
+        for call_id, approval_id in ids.items():
+            response = await self._response(approval_id)
+            responses.append({"type": "tool-approval-response", "toolCallId": call_id} | response)
+            denial = ToolDenied(response.get("reason") or ToolDenied().message)
+            results.approvals[call_id] = True if response["approved"] else denial
+            if not response["approved"]:
+                responses.append({"type": "tool-output-denied", "toolCallId": call_id})
+        # After a stop at this point, an approved call must not be shown as denied.
+        answer.message = answer.continued(responses)
+        await answer.add(f"approvals:{name}", [])
+        return results
+
+    async def _response(self, approval_id: str) -> Part:
+        job = self._answer.job
+        try:
+            value = await job.wait_for(f"approval:{approval_id}", self._approval_seconds)
+        except WaitTimeout:
+            value = {"reason": "The user has not responded in time."}
+        # A user can send any value, so take nothing else from it.
+        fields = value if isinstance(value, dict) else {}
+        response: Part = {"approved": fields.get("approved") is True}
+        if isinstance(reason := fields.get("reason"), str):
+            response["reason"] = _short(reason)
+        return response
+
+    async def _run(self, step: Step, call: ToolCallPart, execute: Execute) -> Any:
+        outcome = await self._outcome(call, execute)
+        if "result" in outcome:
+            try:
+                return await self._store(step, call, outcome)
+            except Error as error:
+                if isinstance(error, LeaseLost) or is_transient(error):
+                    raise
+                outcome = self._failure(call, error)
+        return await self._store(step._replace(writes=Writes()), call, outcome)
+
+    async def _outcome(self, call: ToolCallPart, execute: Execute) -> Outcome:
+        job = self._answer.job
+        outside = _current.set(ToolCall(job, self._secret("idempotency", call)))
+        try:
+            return _success(call, await execute())
+        except SkipToolExecution as skip:
+            return _success(call, skip.result)
+        except ApprovalRequired:
+            return {"needs_approval": True}
+        except (ModelRetry, ToolRetryError) as error:
+            return {"retry": _short(str(error))}
+        except (ToolFailed, ToolFailedError) as error:
+            return {"error": _short(str(error))}
+        except (Cancelled, LeaseLost, Reject, RetryLater):
+            raise
+        except Exception as error:
+            return self._failure(call, error)
+        finally:
+            _current.reset(outside)
+
+    def _failure(self, call: ToolCallPart, error: Exception) -> Outcome:
+        log.error("the tool %s has failed", call.tool_name, exc_info=error)
+        return {"error": _short(self._explain(error))}
+
+    async def _store(self, step: Step, call: ToolCallPart, outcome: Outcome) -> Any:
+        step.writes.add(self._answer.reply(await self._show(call, outcome)), {})
+        return await self._answer.job._steps.store(step, outcome)
+
+    async def _show(self, call: ToolCallPart, outcome: Outcome) -> ChatMessage:
+        if "needs_approval" in outcome:
+            return revised(self._answer.message)
+        part = ToolReturnPart(call.tool_name, None, call.tool_call_id)
+        part.ui_visibility = call.ui_visibility
+        if "result" in outcome:
+            result = _result(outcome)
+            part.content, part.metadata = result.return_value, result.metadata
+        else:
+            part.content, part.outcome = outcome.get("error", outcome.get("retry")), "failed"
+        return revised(self._answer.continued(await self._chunks(part)))
+
+    async def _chunks(self, result: ToolReturnPart) -> list[Part]:
+        shown = self._answer.call(result.tool_call_id)
+        if shown is None or shown["state"].startswith("output-"):
+            return []
+        if result.ui_visibility == "private":
+            # The request for its approval has made the call visible.
+            result = replace(result, ui_visibility="redacted")
+        adapter = VercelAIEventStream[Any, Any](sdk_version=7)
+        chunks = adapter.handle_event(FunctionToolResultEvent(result))
+        return [to_chunk(chunk) async for chunk in chunks]
+
+    def _name(self, call: ToolCallPart) -> str:
+        call_id = call.tool_call_id
+        if call_id not in self._names:
+            # Some providers put a long signature into the id.
+            fits = re.fullmatch(r"[\w.:-]{1,64}", call_id, re.ASCII)
+            self._uses[call_id] += 1
+            number = f"#{self._uses[call_id]}" if self._uses[call_id] > 1 else ""
+            self._names[call_id] = f"tool:{call_id if fits else _digest(call_id)}{number}"
+        return self._names[call_id]
+
+    def _secret(self, purpose: str, call: ToolCallPart) -> str:
+        """Returns an id that is the same in each run, and that no user can predict."""
+        return _digest(f"{self._turn_id} {purpose} {call.tool_call_id}")
+
+
+def _success(call: ToolCallPart, value: object) -> Outcome:
+    """The tool has had its effects, so its writes commit even if its result cannot be stored."""
+    try:
+        result = value if isinstance(value, ToolReturn) else ToolReturn(value)
+        outcome = {"result": loads(_RESULTS.dump_json([result]).decode())[0]}
+        if (size := len(dumps(outcome).encode())) > RESULT_MAX_BYTES:
+            raise ValueError(f"it has {size} bytes, but the limit is {RESULT_MAX_BYTES}")
+        return outcome
+    except (TypeError, ValueError) as error:
+        log.error("the result of the tool %s cannot be stored: %s", call.tool_name, error)
+        return _success(call, _NOT_STORED)
+
+
+def _result(outcome: Outcome) -> ToolReturn[Any]:
+    return _RESULTS.validate_json(dumps([outcome["result"]]))[0]
+
+
+def _short(text: str) -> str:
+    return join_surrogates(text[:_TEXT_MAX_CHARACTERS])
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest()[:32]

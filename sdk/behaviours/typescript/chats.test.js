@@ -311,6 +311,61 @@ test("a_redriven_question_has_one_answer", async (t) => {
   assert.deepEqual(texts((await load(alice)).chat), ["one", "yes"]);
 });
 
+test("an_open_page_gets_the_messages_of_others", async (t) => {
+  const { root, alice, ns } = await setUp(0, { policies: true });
+  const finish = gate();
+  answerWith(t, root, async function* ({ row }) {
+    yield "Half";
+    await finish;
+    yield ` of ${row.body}`;
+  });
+  const [{ chat, transport }, { chat: other }] = [await load(alice), await load(alice)];
+  const setMessages = (update) => (chat.messages = update(chat.messages));
+  t.after(transport.watch("c", { setMessages, resumeStream: chat.resumeStream, last: 2 }));
+  const shows = (expected) => until(() => texts(chat).join() === expected);
+  const begin = "INSERT INTO messages (chat_id, author, body) VALUES ('c', 'agent', 'Hi')";
+  await root.sql(begin, [], { asUser: ns });
+  await shows("Hi");
+  assert.equal(chat.lastMessage.role, "assistant");
+  assert.equal(await transport.reconnectToStream({ chatId: "c" }), null);
+
+  const sending = other.sendMessage({ text: "a" });
+  await shows("Hi,a,Half");
+  finish.open();
+  await sending;
+  await other.sendMessage({ text: "b", messageId: other.messages[0].id });
+  await shows("Hi,b,Half of b");
+  await until(() => chat.status === "ready");
+  await chat.sendMessage({ text: "c" });
+  const stored = (await load(alice)).chat.messages;
+  await until(() => chat.messages[3].id === stored[3].id);
+  assert.deepEqual(chat.messages, stored);
+});
+
+test("the_body_of_a_request_reaches_the_worker", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  answerWith(t, root, ({ row }) => [row.ui_message.body?.tone ?? "none"]);
+  const { chat } = await load(alice);
+  await chat.sendMessage({ text: "a" }, { body: { tone: "dry" } });
+  await chat.regenerate();
+  await chat.sendMessage({ text: "b" });
+  assert.deepEqual(texts(chat), ["a", "dry", "b", "none"]);
+});
+
+test("an_unknown_outcome_is_not_shown_as_denied", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  const call = { type: "tool-pay", toolCallId: "p", input: {}, approval: { id: "a" } };
+  const message = { parts: [{ ...call, state: "approval-requested" }] };
+  const fail = `INSERT INTO messages (chat_id, author, reply_to, body, error, ui_message)
+                VALUES ('c', 'agent', $1, '', 'HTTP 503', $2)`;
+  work(t, root, (job) => job.write(fail, [job.row.id, message]));
+  const { chat } = await load(alice);
+  await chat.sendMessage({ text: "pay" });
+  for (const each of [chat, (await load(alice)).chat]) {
+    assert.equal(each.lastMessage.parts[0].state, "output-error");
+  }
+});
+
 // sdk/tests/test_packages.py installs the real versions.
 test("old_versions_of_ai_are_refused", async (t) => {
   const manifest = JSON.parse(readFileSync(path("sdk/typescript/package.json"), "utf8"));

@@ -5,16 +5,28 @@ import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 import type { TokenRow } from "./answers.js";
 import { dataUrls } from "./chat/files.js";
 import { completeAnswers, messageWithFile, questionOf, toQuestion } from "./chat/messages.js";
+import { Activity, mirror, type Snapshot, type WatchOptions } from "./chat/mirror.js";
 import { writeAnswer, type AnswerSource } from "./chat/stream.js";
-import { ChatTable, isFinal, type Tables } from "./chat/table.js";
+import {
+  ChatTable,
+  isFinal,
+  isGrowing,
+  isQuestion,
+  type MessageRow,
+  type Tables,
+} from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
-import { checked, NUMBER } from "./options.js";
-import { approvals, type Approval } from "./parts.js";
+import { tried } from "./failure.js";
+import { checked, FUNCTION, NUMBER } from "./options.js";
+import { approvals, responded, type Approval } from "./parts.js";
+import { notify } from "./platform.js";
+import { json } from "./values.js";
 import { abortable } from "./waiting.js";
 
 export { waitForApprovals } from "./chat/approvals.js";
+export type { WatchOptions } from "./chat/mirror.js";
 export { toMessage } from "./chat/turns.js";
 export type { MessageRow, Tables } from "./chat/table.js";
 
@@ -40,8 +52,21 @@ interface Start {
   shown?: UIMessage;
 }
 
+/** The rows of a chat, and the URLs of their small attachments. */
+interface Stored {
+  questions: MessageRow[];
+  answers: Map<string, MessageRow>;
+  urls: Map<MessageRow, string>;
+}
+
 /** The server looks up at most this many values in an index. */
 const LAST_QUESTIONS_MAX = 1000;
+
+function checkLast(last: number | undefined): void {
+  if (last !== undefined && !(Number.isInteger(last) && last > 0 && last <= LAST_QUESTIONS_MAX)) {
+    throw new TypeError(`last must be an integer from 1 to ${LAST_QUESTIONS_MAX}, not ${last}`);
+  }
+}
 
 /**
  * Runs an action after the `earlier` calls of its chat, and keeps it in `running` until it ends. It
@@ -76,6 +101,8 @@ export class DuetChatTransport implements Transport {
   readonly #stops = new Map<Promise<unknown>, string>();
   /** The same for `sendMessages`. */
   readonly #sends = new Map<Promise<unknown>, string>();
+  /** By the id of the chat. */
+  readonly #activities = new Map<string, Activity>();
 
   /**
    * An answer fails after `timeoutSeconds` without a new token. That ends the chat of a question
@@ -101,15 +128,65 @@ export class DuetChatTransport implements Transport {
    */
   async history(chatId: string, options: { last?: number } = {}): Promise<UIMessage[]> {
     checked(options, { last: NUMBER });
-    const { last } = options;
-    if (last !== undefined && !(Number.isInteger(last) && last > 0 && last <= LAST_QUESTIONS_MAX)) {
-      throw new TypeError(`last must be an integer from 1 to ${LAST_QUESTIONS_MAX}, not ${last}`);
-    }
+    checkLast(options.last);
+    return this.#messages(chatId, await this.#read(chatId, options.last));
+  }
+
+  /**
+   * Keeps the messages of `useChat` equal to the stored ones, until the returned function is called.
+   * The page then gets the messages that the agent begins, and those of other tabs.
+   */
+  watch(chatId: string, options: WatchOptions): () => void {
+    const kinds = {
+      setMessages: FUNCTION,
+      resumeStream: FUNCTION,
+      last: NUMBER,
+      onError: FUNCTION,
+    };
+    const {
+      setMessages,
+      resumeStream,
+      last = 50,
+      onError = console.error,
+    } = checked(options, kinds);
+    if (!setMessages || !resumeStream)
+      throw new TypeError("pass setMessages and resumeStream of useChat");
+    checkLast(last);
+    let latest: Stored | undefined;
+    const load = async (): Promise<Snapshot> => {
+      const stored = (latest = await this.#read(chatId, last, latest));
+      const asked = stored.questions.findLast(isQuestion);
+      const grows = asked && !asked.stopped && isGrowing(stored.answers.get(asked.id));
+      const show = (): void => setMessages((shown) => this.#merged(chatId, shown, stored, last));
+      return { show, growing: grows ? asked.id : undefined };
+    };
+    const page = { activity: this.#activity(chatId), load, resume: () => notify(resumeStream) };
+    const closing = new AbortController();
+    mirror(this.#table(chatId), page, closing.signal).catch((error: unknown) => {
+      if (!closing.signal.aborted) notify(() => onError(error));
+      closing.abort();
+    });
+    return () => closing.abort();
+  }
+
+  /** Returns the stored messages, with the page's older ones and its unsent responses. */
+  #merged(chatId: string, shown: UIMessage[], stored: Stored, last: number): UIMessage[] {
+    const first = stored.questions.at(-last)?.id ?? "";
+    const older = shown.filter(({ id }) => (questionOf(id) ?? this.#rowIds.get(id) ?? id) < first);
+    const responses = shown.flatMap((message) => approvals(message, "approval-responded"));
+    return [...older, ...this.#messages(chatId, stored).map((it) => responded(it, responses))];
+  }
+
+  async #read(chatId: string, last?: number, earlier?: Stored): Promise<Stored> {
     await requireSupportedAi();
     const table = this.#table(chatId);
     const [questions, answers] = await table.exchanges(last);
     const rows = questions.flatMap((question) => [question, answers.get(question.id) ?? []].flat());
-    const urls = await dataUrls(table, rows);
+    return { questions, answers, urls: await dataUrls(table, rows, earlier?.urls) };
+  }
+
+  /** Returns the messages of the rows, and notes that the page gets them. */
+  #messages(chatId: string, { questions, answers, urls }: Stored): UIMessage[] {
     for (const row of questions.filter(({ attachment }) => attachment)) {
       // The page may still show an earlier history.
       this.#hasPart.set(row.id, urls.has(row) && this.#hasPart.get(row.id) !== false);
@@ -119,7 +196,7 @@ export class DuetChatTransport implements Transport {
       const asked = messageWithFile(question, urls.get(question));
       return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
-    const question = questions.at(-1)?.id;
+    const question = questions.findLast(isQuestion)?.id;
     if (question !== undefined && !isFinal(answers.get(question))) {
       this.#unfinished.set(chatId, { question, messages });
     } else if (this.#unfinished.get(chatId)?.question !== question) {
@@ -130,7 +207,8 @@ export class DuetChatTransport implements Transport {
 
   async sendMessages(options: Sending): Promise<Chunks> {
     // A stop that the user has asked for earlier must not reach this question.
-    return after(this.#stops, this.#sends, options.chatId, () => this.#send(options));
+    const sending = after(this.#stops, this.#sends, options.chatId, () => this.#send(options));
+    return this.#activity(options.chatId).track(sending);
   }
 
   async #send(options: Sending): Promise<Chunks> {
@@ -147,7 +225,9 @@ export class DuetChatTransport implements Transport {
       const isUnchanged = earlier !== undefined && trigger === "regenerate-message";
       const hadPart = earlier !== undefined && this.#hasPart.get(earlier.id) === true;
       const form = { hasMessages: table.hasMessages, isUnchanged, hadPart };
-      const content = await toQuestion(asked, earlier, form);
+      const given = tried(() => json(options.body)) ? options.body : undefined;
+      const body = given ?? (isUnchanged ? earlier.ui_message?.body : undefined);
+      const content = await toQuestion({ ...asked, body }, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
       if (earlier) {
         const waiting = await table.waiting();
@@ -175,7 +255,7 @@ export class DuetChatTransport implements Transport {
     const unfinished = this.#unfinished.get(chatId);
     if (unfinished) return this.#answer(chatId, { ...unfinished }, { signal });
     const table = this.#table(chatId);
-    const [last] = await table.lastQuestions(1);
+    const last = (await table.lastQuestions()).findLast(isQuestion);
     if (!last || isFinal((await table.answers([last.id], 1)).get(last.id))) return null;
     return this.#answer(chatId, { question: last.id, messages: [] }, { signal });
   }
@@ -208,6 +288,12 @@ export class DuetChatTransport implements Transport {
     // Without a job, nothing would ever continue the answer.
     if (!(await table.respond(responses))) await table.markStopped(await table.waiting());
     return this.#answer(chatId, { question, messages, responses }, { shown, signal });
+  }
+
+  #activity(chatId: string): Activity {
+    const activity = this.#activities.get(chatId) ?? new Activity();
+    this.#activities.set(chatId, activity);
+    return activity;
   }
 
   #table(chatId: string): ChatTable {
@@ -247,9 +333,12 @@ export class DuetChatTransport implements Transport {
     this.#partial.add(question);
     signal?.addEventListener("abort", disconnect, { once: true });
     if (signal?.aborted) disconnect();
+    const activity = this.#activity(chatId);
+    activity.question = question;
     return new ReadableStream({
       start(output) {
-        void writeAnswer(output, source, ended.signal)
+        void activity
+          .track(writeAnswer(output, source, ended.signal))
           .then(finish, (error: unknown) => {
             if (error instanceof QuestionDeleted) finish(true);
             output.error(error);

@@ -64,7 +64,7 @@ export function currentAnswer(tokens: readonly TokenRow[], question: unknown): s
 
 /**
  * Works like `currentAnswer`, but returns a message of the AI SDK with all its parts. `stored` is
- * the message of an answer that waits for an approval. It is the result until tokens continue it.
+ * the message of an answer that is not final. It is the result until tokens continue it.
  */
 export function currentMessage<M extends ChatMessage = ChatMessage>(
   tokens: readonly TokenRow[],
@@ -82,8 +82,12 @@ export function streamed(
 ): Streamed | undefined {
   const { attempt, text, lines } = join(tokens, question);
   if (!lines && !text) return undefined;
-  const plain = { ...EMPTY, parts: [{ type: "text", text, state: "streaming" }] };
+  const plain: ChatMessage = { ...EMPTY, parts: [{ type: "text", text, state: "streaming" }] };
   const { message, transient } = lines?.read() ?? { message: plain, transient: [] };
+  if (stored?.unfinished) {
+    const continues = (message.unfinished ?? 0) >= stored.unfinished;
+    return continues ? { attempt, message, transient } : undefined;
+  }
   const open = approvals(stored, "approval-requested").map(({ id }) => id);
   const answersOne = (part: Part): boolean =>
     part.state !== "approval-requested" && open.includes(approvalOf(part)?.id ?? "");

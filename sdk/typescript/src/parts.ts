@@ -6,6 +6,10 @@ export interface ChatMessage {
   role: string;
   parts: Part[];
   metadata?: unknown;
+  /** Marks a stored answer that its job will continue. The number grows with each store. */
+  unfinished?: number;
+  /** In a stored question, the `body` of the request of `useChat`. */
+  body?: unknown;
 }
 
 /** A part of a message, or a chunk. */
@@ -112,6 +116,11 @@ export function ended(message: ChatMessage): ChatMessage {
       : { ...part, state: "output-denied", approval: { ...approval, approved: false } };
   });
   return { ...message, parts };
+}
+
+/** Works like `ended`, and also fails the calls whose tools have not returned. */
+export function interrupted(message: ChatMessage): ChatMessage {
+  return ended({ ...message, parts: message.parts.map(withoutResult) });
 }
 
 /** Gives the same message as `readUIMessageStream`, but leaves an unfinished input unparsed. */

@@ -3,7 +3,7 @@
 import type { DuetError } from "./errors.js";
 import type { Lease } from "./lease.js";
 import { LineWriter } from "./lines.js";
-import { ended, isChunk, type ChatMessage, type Part } from "./parts.js";
+import { interrupted, isChunk, type ChatMessage, type Part } from "./parts.js";
 import { PAUSE_SECONDS, type Sender } from "./sender.js";
 import { identifier, qualified, statement } from "./sql.js";
 import { encode, repaired, type Row } from "./values.js";
@@ -117,7 +117,7 @@ export class Answer {
     };
     await abortable(abortable(read(), failed), lost);
     if (!this.#lines) return repaired(whole);
-    return this.lease.interrupted.aborted ? ended(this.#lines.message) : this.#lines.message;
+    return this.lease.interrupted.aborted ? interrupted(this.#lines.message) : this.#lines.message;
   }
 
   get hasUnsent(): boolean {

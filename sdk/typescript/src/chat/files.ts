@@ -11,10 +11,14 @@ const DOWNLOADS_MAX_SECONDS = 10;
 /** The number of arguments of a call is limited. */
 const SLICE_BYTES = 8192;
 
-/** Returns the URLs of the attachments by their rows. Later rows have priority. */
+/**
+ * Returns the URLs of the attachments by their rows. Later rows have priority. `known` is an earlier
+ * result, whose files are not loaded again.
+ */
 export async function dataUrls(
   { client, name }: ChatTable,
   rows: MessageRow[],
+  known: ReadonlyMap<MessageRow, string> = new Map(),
 ): Promise<Map<MessageRow, string>> {
   const chosen: [MessageRow, FileCell][] = [];
   let bytesLeft = TOTAL_MAX_BYTES;
@@ -26,6 +30,9 @@ export async function dataUrls(
   }
   const urls = new Map<MessageRow, string>();
   const downloads = chosen.map(async ([row, file]) => {
+    for (const [{ id, attachment }, url] of known) {
+      if (id === row.id && attachment?.sha256 === file.sha256) return urls.set(row, url);
+    }
     const signal = AbortSignal.timeout(DOWNLOADS_MAX_SECONDS * 1000);
     const content = await (await client.download(name, file, { signal })).arrayBuffer();
     // A comma would end the header of the URL.

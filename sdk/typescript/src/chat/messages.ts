@@ -2,9 +2,18 @@
 
 import type { UIMessage } from "ai";
 
-import { defined, ended, isRecord, textOf, type ChatMessage, type Part } from "../parts.js";
+import {
+  defined,
+  ended,
+  failed,
+  interrupted,
+  isRecord,
+  textOf,
+  type ChatMessage,
+  type Part,
+} from "../parts.js";
 import type { FileCell } from "../values.js";
-import { isFinal, type ChatTable, type MessageRow, type Question } from "./table.js";
+import { isFinal, isQuestion, type ChatTable, type MessageRow, type Question } from "./table.js";
 
 const ANSWER = "-answer";
 /** Marks the place of the attachment in `ui_message`. A page may add the file's SHA-256. */
@@ -41,9 +50,19 @@ export function messageWithFile(row: MessageRow, url?: string, question?: Messag
     const columns = { attachment: attachment ?? undefined, error: error ?? undefined };
     metadata = { ...metadata, ...defined(columns) };
   }
-  if (answered === null) return { id: row.id, role: "user", parts, metadata } as UIMessage;
-  const answer = { id: answerId(answered), role: "assistant", parts, metadata };
-  return (isFinal(row) || question?.stopped ? ended(answer) : answer) as UIMessage;
+  if (isQuestion(row)) return { id: row.id, role: "user", parts, metadata } as UIMessage;
+  const id = answered === null ? row.id : answerId(answered);
+  const answer = { id, role: "assistant", parts, metadata };
+  if (isFinal(row)) return concluded(answer, row) as UIMessage;
+  return (question?.stopped ? interrupted(answer) : answer) as UIMessage;
+}
+
+/** Returns the message of a final answer, in which nothing is open any more. */
+export function concluded(message: ChatMessage, { error, stopped }: MessageRow): ChatMessage {
+  if (!error) return stopped ? interrupted(message) : ended(message);
+  // The failed attempts may have got the approval, and may have run the tool.
+  const parts = message.parts.map((it) => (it.state === "approval-requested" ? failed(it) : it));
+  return interrupted({ ...message, parts });
 }
 
 function urlOf(file: FileCell): string {
@@ -147,6 +166,6 @@ export async function completeAnswers(
 }
 
 function isWhole({ parts }: ChatMessage): boolean {
-  const isOpen = ({ state }: Part): boolean => /streaming|approval/.test(String(state));
+  const isOpen = ({ state }: Part): boolean => /streaming|approval|input/.test(String(state));
   return parts.length > 0 && !parts.some(isOpen);
 }

@@ -7,7 +7,7 @@ import type { LiveRows, LiveState } from "../live.js";
 import {
   approvals,
   EMPTY,
-  ended,
+  interrupted,
   responded,
   type Approval,
   type ChatMessage,
@@ -15,14 +15,16 @@ import {
 } from "../parts.js";
 import { abortable } from "../waiting.js";
 import { ChunkWriter } from "./chunks.js";
-import { answerId } from "./messages.js";
-import { isFinal } from "./table.js";
+import { answerId, concluded } from "./messages.js";
+import { isFinal, isGrowing, runsTool } from "./table.js";
 import type { Exchange } from "./watch.js";
 
 /** Silence is counted in steps, so that a suspended page does not count its sleep. */
 const STEP_SECONDS = 1;
 /** After a stop, a worker that has streamed tokens gets this time to store its answer. */
 const STOPPING_SECONDS = 3;
+/** A running tool can commit for as long as a cancelled job keeps its lease. */
+const TOOL_STOPPING_SECONDS = 10;
 
 export interface AnswerSource {
   question: string;
@@ -88,22 +90,30 @@ function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progre
   const { answer, isStopped, tokens, silentSeconds } = now;
   if (answer && isFinal(answer)) {
     const parts = answer.body ? [{ type: "text", text: answer.body }] : [];
-    return { message: ended(answer.ui_message ?? { ...EMPTY, parts }), isLast: true };
+    return { message: concluded(answer.ui_message ?? { ...EMPTY, parts }, answer), isLast: true };
   }
   if (tokens.error) throw tokens.error;
   const stored = answer?.ui_message;
-  const live = streamed(tokens.rows, question, stored);
-  const message = live
+  let live = streamed(tokens.rows, question, stored);
+  // Tokens can overtake the row that they continue.
+  if ((live?.message.unfinished ?? 0) > (stored?.unfinished ?? 0)) live = undefined;
+  let message = live
     ? revocable(live.message, stored?.parts.length ?? 0)
     : responded(stored ?? EMPTY, responses);
-  // Only the tokens tell whether a worker is running.
+  // Unless the row says so, only the tokens tell whether a worker is running.
   const isIdle = !live && tokens.status === "live";
-  if (isStopped && (isIdle || silentSeconds >= Math.min(STOPPING_SECONDS, timeoutSeconds))) {
-    // No job has acted on the responses unless it has streamed.
-    return { message: ended(live ? message : (stored ?? EMPTY)), isLast: true };
+  const goesOn = stored?.unfinished && (isGrowing(answer) || responses.length > 0);
+  const isInTool = runsTool(answer);
+  const stopping = isInTool ? TOOL_STOPPING_SECONDS : Math.min(STOPPING_SECONDS, timeoutSeconds);
+  if (isStopped && ((isIdle && !goesOn) || silentSeconds >= stopping)) {
+    // A job that stores no progress has acted on the responses only if it has streamed.
+    const last = live && !stored?.unfinished ? message : (stored ?? EMPTY);
+    return { message: interrupted(last), isLast: true };
   }
+  // `useChat` sends no response while another call has no result.
+  if (isInTool) message = { ...message, parts: message.parts.map(withoutRequest) };
   // Users cannot see topics, so silence is the only sign of a dead letter.
-  if (silentSeconds >= timeoutSeconds) {
+  if (silentSeconds >= timeoutSeconds && !isInTool) {
     throw new Error(`no worker has answered for ${timeoutSeconds} s; ask again`);
   }
   return { message, live, isLast: isIdle && approvals(message, "approval-requested").length > 0 };
@@ -116,10 +126,14 @@ function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progre
 function revocable(message: ChatMessage, stored: number): ChatMessage {
   const parts = message.parts.flatMap((part, at) => {
     if (at > stored && part.type === "step-start") return [];
-    if (at < stored || part.state !== "approval-requested") return [part];
-    return [{ ...part, state: "input-available", approval: undefined }];
+    return [at < stored ? part : withoutRequest(part)];
   });
   return { ...message, parts };
+}
+
+function withoutRequest(part: Part): Part {
+  if (part.state !== "approval-requested") return part;
+  return { ...part, state: "input-available", approval: undefined };
 }
 
 /** Yields after each change of the rows or the tokens, and after each step of silence. */
@@ -136,7 +150,7 @@ async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenera
     resume();
   };
   const report = (now: Exchange): void => {
-    if (now.isStopped !== exchange?.isStopped) silentSeconds = 0;
+    if (now.isStopped !== exchange?.isStopped || now.answer !== exchange.answer) silentSeconds = 0;
     if (now !== exchange) wake();
     exchange = now;
   };

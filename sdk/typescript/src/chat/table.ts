@@ -6,13 +6,14 @@
 
 import type { Client } from "../client.js";
 import { DuetError } from "../errors.js";
-import { approvals, type Approval, type ChatMessage } from "../parts.js";
+import { approvals, isRunning, type Approval, type ChatMessage } from "../parts.js";
 import { literal, parts, qualified } from "../sql.js";
 import { json, type FileCell } from "../values.js";
 
 export interface MessageRow {
   id: string;
   chat_id: string;
+  author?: string | null;
   body: string;
   reply_to: string | null;
   attachment: FileCell | null;
@@ -41,13 +42,32 @@ export function approvalSignal(id: string): string {
   return `approval:${id}`;
 }
 
-/** Returns the approvals for which the job of an answer waits. Without any, the answer is final. */
+/** Returns the approvals for which the job of an answer waits. */
 export function awaited(answer: MessageRow): Approval[] {
   return answer.error || answer.stopped ? [] : approvals(answer.ui_message, "approval-requested");
 }
 
 export function isFinal(answer: MessageRow | undefined): boolean {
-  return answer !== undefined && awaited(answer).length === 0;
+  if (!answer) return false;
+  if (answer.error || answer.stopped) return true;
+  return !answer.ui_message?.unfinished && awaited(answer).length === 0;
+}
+
+/** Returns true if the job of an answer that is not final is at a call of a tool. */
+export function runsTool(answer: MessageRow | undefined): boolean {
+  const message = answer?.ui_message;
+  if (!message?.unfinished) return false;
+  return message.parts.some((part) => isRunning(part) && !part.providerExecuted);
+}
+
+/** Returns true if an answer goes on without a response of the user. */
+export function isGrowing(answer: MessageRow | undefined): boolean {
+  return !answer || (!isFinal(answer) && (awaited(answer).length === 0 || runsTool(answer)));
+}
+
+/** Returns false for an answer, and for a message that the agent has begun. */
+export function isQuestion({ reply_to, author }: MessageRow): boolean {
+  return reply_to === null && author !== "agent" && author !== "assistant";
 }
 
 /** The largest LIMIT for which the server reads rows in the order of an index. */
@@ -73,7 +93,7 @@ export class ChatTable {
     this.#topic = tables.topic ?? parts(this.name).with(-1, "questions").join(".");
   }
 
-  /** Returns all questions in order, or the last ones, and their answers. */
+  /** Returns all rows that answer nothing in order, or the last ones, and their answers. */
   async exchanges(last?: number): Promise<[MessageRow[], Map<string, MessageRow>]> {
     if (last === undefined) {
       const rows = await this.#select("ORDER BY id");
@@ -83,7 +103,7 @@ export class ChatTable {
     return [questions, await this.answers(questions.map(({ id }) => id))];
   }
 
-  async lastQuestions(count: number): Promise<MessageRow[]> {
+  async lastQuestions(count = RECENT_QUESTIONS): Promise<MessageRow[]> {
     return (await this.#select(`AND reply_to IS NULL ORDER BY id DESC LIMIT ${count}`)).reverse();
   }
 
@@ -118,7 +138,7 @@ export class ChatTable {
   /** Calls `deny` for the answers to the last questions before this one. */
   async denyBefore(question: string): Promise<void> {
     if (!this.hasMessages) return;
-    const latest = await this.lastQuestions(RECENT_QUESTIONS);
+    const latest = await this.lastQuestions();
     // The column `stopped` does not prove that a job has been cancelled.
     const ids = latest.map(({ id }) => id).filter((id) => id < question);
     for (const answer of (await this.answers(ids)).values()) await this.deny(answer);
@@ -185,8 +205,8 @@ export class ChatTable {
   async waiting(): Promise<string[]> {
     for (let count = RECENT_QUESTIONS; ; count *= 2) {
       const [questions, answers] = await this.exchanges(count);
-      const waiting = questions.map(({ id }) => id).filter((id) => !isFinal(answers.get(id)));
-      if (waiting.length < count) return waiting;
+      const open = questions.filter(({ id }) => !isFinal(answers.get(id)));
+      if (open.length < count) return open.filter(isQuestion).map(({ id }) => id);
     }
   }
 

@@ -16,6 +16,16 @@ export class QuestionDeleted extends Error {
   }
 }
 
+/** Yields the changes of a chat from now on, and those of the answers in other chats. */
+export function changesOf(
+  table: ChatTable,
+  signal: AbortSignal,
+): AsyncGenerator<Change<MessageRow>> {
+  // With `chat_id` alone, the server might collect the chat's entries of an index first.
+  const where = `chat_id = ${literal(table.chatId)} OR reply_to IS NOT NULL`;
+  return table.client.follow<MessageRow>(table.name, { where, last: 0, signal });
+}
+
 /** Follows the changes of a chat from now on. It reads no stored row, so it needs no index. */
 export class ChatWatch {
   /** Resolves when no later change can be missed. */
@@ -24,10 +34,7 @@ export class ChatWatch {
   readonly #changes: AsyncGenerator<Change<MessageRow>>;
 
   constructor(private readonly table: ChatTable) {
-    // With `chat_id` alone, the server might collect the chat's entries of an index first.
-    const where = `chat_id = ${literal(table.chatId)} OR reply_to IS NOT NULL`;
-    const { signal } = this.#closing;
-    this.#changes = table.client.follow<MessageRow>(table.name, { where, last: 0, signal });
+    this.#changes = changesOf(table, this.#closing.signal);
     this.ready = this.#skipToReady();
     // The watch may be closed before anybody waits for it.
     this.ready.catch(() => undefined);

@@ -1,0 +1,95 @@
+// Keeps an open page equal to the stored chat, which the agent and other tabs change too.
+
+import type { UIMessage } from "ai";
+
+import { isOutage } from "../request.js";
+import { backoff, pause } from "../waiting.js";
+import type { ChatTable } from "./table.js";
+import { changesOf } from "./watch.js";
+
+export interface WatchOptions {
+  /** The two functions of `useChat` with these names. */
+  setMessages: (update: (shown: UIMessage[]) => UIMessage[]) => void;
+  resumeStream: () => unknown;
+  /** The number of latest questions that stay current, at most 1,000. Default: 50. */
+  last?: number;
+  /** Gets the error that has ended the watch. Default: `console.error`. */
+  onError?: (error: unknown) => void;
+}
+
+/** The requests and streams of the page for one chat. While one runs, it owns the messages. */
+export class Activity {
+  readonly #running = new Set<Promise<unknown>>();
+  /** The number of those that have begun. */
+  begun = 0;
+  /** The question of the latest stream. */
+  question: string | undefined;
+
+  get isIdle(): boolean {
+    return this.#running.size === 0;
+  }
+
+  track<T>(work: Promise<T>): Promise<T> {
+    this.begun += 1;
+    const running = work.finally(() => this.#running.delete(running));
+    this.#running.add(running);
+    return running;
+  }
+
+  async idle(): Promise<void> {
+    while (!this.isIdle) await Promise.allSettled(this.#running);
+  }
+}
+
+/** The stored chat at one moment. */
+export interface Snapshot {
+  /** Puts its messages on the page. */
+  show: () => void;
+  /** The last question, if a worker has yet to continue its answer. */
+  growing: string | undefined;
+}
+
+interface Page {
+  activity: Activity;
+  load: () => Promise<Snapshot>;
+  resume: () => void;
+}
+
+/** Shows the stored chat after each change, as soon as the page is idle. Ends only by throwing. */
+export async function mirror(table: ChatTable, page: Page, signal: AbortSignal): Promise<void> {
+  const { activity } = page;
+  let [isStale, isNews] = [false, false];
+  let wake = (): void => undefined;
+
+  async function listen(): Promise<void> {
+    for await (const change of changesOf(table, signal)) {
+      if ("row" in change && change.row.chat_id !== table.chatId) continue;
+      [isStale, isNews] = [true, activity.isIdle];
+      wake();
+    }
+  }
+
+  async function refresh(): Promise<void> {
+    for (let failures = 0; ;) {
+      if (!isStale) await new Promise<void>((resolve) => (wake = resolve));
+      await activity.idle();
+      signal.throwIfAborted();
+      const { begun } = activity;
+      isStale = false;
+      const snapshot = await page.load().catch(async (error: unknown) => {
+        if (!isOutage(error)) throw error;
+        await pause(backoff(failures++), signal);
+      });
+      signal.throwIfAborted();
+      if (!snapshot || activity.begun !== begun || !activity.isIdle) {
+        isStale = true;
+        continue;
+      }
+      snapshot.show();
+      // A stream that has timed out or was disconnected resumes only after a further change.
+      if (snapshot.growing && (isNews || snapshot.growing !== activity.question)) page.resume();
+    }
+  }
+
+  await Promise.race([listen(), refresh()]);
+}

@@ -100,6 +100,14 @@ describe("concurrent steps", { concurrency: 3, timeout: 90_000 }, () => {
     const results = { large: "a".repeat(2 ** 20), map: new Map() };
     const errors = await finish(root, ns, (job) => job.step("a", () => results[job.key]));
     assert.deepEqual([errors.length, (await group(root, ns)).dead_lettered], [2, 2n]);
+
+    // A group that never gives up keeps the messages.
+    const worker = root.worker("questions", "plain", (job) => job.step("a", () => NaN), {
+      onError() {},
+    });
+    await worker.runUntilIdle({ signals: false });
+    const sql = "SELECT lag FROM system.consumer_groups WHERE topic_id = $1 AND group_id = 'plain'";
+    assert.deepEqual((await root.sql(sql, [`${ns}.questions`])).rows, [{ lag: 2n }]);
   });
 
   test("a_step_stores_the_values_of_getters", async () => {

@@ -52,6 +52,7 @@ export interface Step {
 
 interface GroupOptions {
   backoff_ms: number;
+  dead_letter: unknown;
   max_deliveries: number | null;
 }
 
@@ -225,7 +226,7 @@ export class Lease {
       const seconds = Math.min(reason.seconds, DELAY_MAX_SECONDS);
       return nack({ delay_ms: Math.round(seconds * 1000), count_attempt: false });
     }
-    const fields = this.#rejects(reason) ? { reject: true } : await this.#backoff();
+    const fields = (await this.#rejects(reason)) ? { reject: true } : await this.#backoff();
     try {
       await nack({ ...fields, error: describe(reason) });
     } catch (error) {
@@ -237,12 +238,15 @@ export class Lease {
   /** Returns true if the group gives the message up when its handler throws this. */
   async isLastFailure(reason: unknown): Promise<boolean> {
     if (this.signal.aborted || !this.isFailure(reason)) return false;
-    if (this.#rejects(reason)) return true;
+    if (await this.#rejects(reason)) return true;
     return this.message.deliveries >= ((await this.#groupOptions())?.max_deliveries || Infinity);
   }
 
-  #rejects(reason: unknown): boolean {
-    return isA(reason, Reject) || this.incurable.has(reason as object);
+  async #rejects(reason: unknown): Promise<boolean> {
+    if (!this.incurable.has(reason as object)) return isA(reason, Reject);
+    // Any other group keeps the message until the code is repaired, and a reject would drop it.
+    const options = await this.#groupOptions();
+    return Boolean(options?.dead_letter || options?.max_deliveries);
   }
 
   async #commit(

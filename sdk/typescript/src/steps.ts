@@ -43,7 +43,7 @@ class Scope {
 }
 
 /** The time that running steps have after their handler has failed. Then they are aborted. */
-const SIBLINGS_MAX_SECONDS = 30;
+const SIBLINGS_MAX_SECONDS = 60;
 
 /**
  * Holds the call of a step, or in the rest of a handler its `Steps`. All jobs share it, because each

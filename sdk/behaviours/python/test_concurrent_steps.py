@@ -44,11 +44,11 @@ def after(job, event, result):
     return wait if isinstance(job, Awaited) else partial(asyncio.to_thread, wait)
 
 
-@pytest.mark.parametrize("case", ["race", "letters", "removed"])
-def test_concurrent_steps_return_in_their_stored_order(root, alice, work, case):
-    seen, has_first = [], threading.Event()
+def test_concurrent_steps_return_in_their_stored_order(root, alice, work):
+    seen = []
 
     async def race(job):
+        has_first = threading.Event()
         slow = start(job, job.step("slow", after(job, has_first, 900)))
         fast = start(job, job.step("fast", lambda: 100))
         winner = await next(asyncio.as_completed([slow, fast]))
@@ -57,6 +57,8 @@ def test_concurrent_steps_return_in_their_stored_order(root, alice, work, case):
         return winner
 
     async def letters(job):
+        has_first = threading.Event()
+
         async def write(person, look_up):
             name = await job.step(f"name of {person}", look_up)
             letter = await job.step("letter", lambda: f"Dear {name}")
@@ -66,26 +68,17 @@ def test_concurrent_steps_return_in_their_stored_order(root, alice, work, case):
         ann, bob = write(1, after(job, has_first, "Ann")), write(2, lambda: "Bob")
         return await asyncio.gather(start(job, ann), start(job, bob))
 
-    async def removed(job):
-        if not seen:
-            await job.step("only in the first run", list)
-        return await job.step("kept", lambda: len(seen))
-
-    steps, expected = {
-        "race": (race, 100),
-        "letters": (letters, ["Dear Ann", "Dear Bob"]),
-        "removed": (removed, 0),
-    }[case]
-
     async def answer(job):
-        seen.append(await steps(job))
+        if not seen:
+            await job.step("a later run does not wait for this step", list)
+        seen.append([await race(job), *await letters(job)])
         await job.wait_for("ok")
 
     alice.sql(ASK, ["a"])
     work(answer)
     assert root.signal("questions", "a", "ok", user="alice") == 1
     work(answer)
-    assert seen == [expected] * 2
+    assert seen == [[100, "Dear Ann", "Dear Bob"]] * 2
 
 
 def test_a_wait_lets_the_steps_beside_it_run_first(root, alice, work):

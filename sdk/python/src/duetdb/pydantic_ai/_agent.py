@@ -131,6 +131,16 @@ class _Durable(AbstractCapability[Any]):
     ) -> Any:
         return await self.tool_steps.execute(call, partial(handler, args))
 
+
+@dataclass
+class _AskUser(AbstractCapability[Any]):
+    """Asks the user for the approvals that the agent's own hooks have left open."""
+
+    tool_steps: ToolSteps
+
+    def get_ordering(self) -> CapabilityOrdering:
+        return CapabilityOrdering(position="innermost")
+
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults:
@@ -149,7 +159,7 @@ async def _converse(
             question,
             message_history=history,
             deps=deps,
-            capabilities=[durable, ReinjectSystemPrompt(id=None)],
+            capabilities=[durable, _AskUser(tools), ReinjectSystemPrompt(id=None)],
             retries={"tools": max_turns},
             usage_limits=UsageLimits(request_limit=None),
             infer_name=False,

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, TypeAlias
 from uuid import uuid4
 
-from pydantic_ai import ModelRetry
+from pydantic_ai.exceptions import ModelRetry, SkipModelRequest
 from pydantic_ai.messages import AgentStreamEvent, ModelMessagesTypeAdapter, ModelResponse
 from pydantic_ai.result import AgentStream
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter, VercelAIEventStream
@@ -45,6 +45,8 @@ class ModelSteps:
             return _response(self._outcome)
         try:
             response = await send()
+        except SkipModelRequest as skip:
+            response = skip.response
         except ModelRetry as retry:
             self._outcome = {"retry": retry.message}
             raise

@@ -117,6 +117,11 @@ class ToolSteps:
                 requests.append(named | hidden)
             request = {"type": "tool-approval-request", "approvalId": ids[call.tool_call_id]}
             requests.append(named | request)
+        parts = answer.continued(requests)["parts"]
+        own = [part for part in parts if not part.get("providerExecuted")]
+        if any(part.get("state") == "input-available" for part in own):
+            # `useChat` sends no response while another call has no result.
+            raise Reject("a hook of the agent must decide all deferred calls of a turn, or none")
         # With numbered names, a job whose code has changed could take this turn for another.
         name = self._name(calls[0]).removeprefix("tool:")
         await answer.add(f"ask:{name}", requests)

@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 
 import { generateText } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
+import { Reject } from "duetdb";
 
 import { answers, ask, drain, finish, gate, group, REPLY, setUp, work } from "./support.js";
 
@@ -54,16 +55,18 @@ describe("concurrent steps", { concurrency: 3, timeout: 90_000 }, () => {
   });
 
   test("a_wait_can_be_awaited_later", async () => {
-    const { root, alice, ns } = await asked("waits", "cancelled");
+    const { root, alice, ns } = await asked("waits", "cancelled", "returns", "fails");
     const errors = await drain(root, async (job) => {
       if (job.key === "cancelled") {
         await Promise.all([once(job.signal, "abort"), alice.cancel("questions", job.key)]);
       }
       const later = [job.waitFor("ok"), job.step("a", () => 1)];
+      if (job.key === "fails") throw new Reject("early");
+      if (job.key === "returns") return later[1];
       await job.sleep(600).catch(() => root.sql("SELECT 1"));
       await Promise.all(later);
     });
-    assert.deepEqual([errors, (await group(root, ns)).lag], [[], 1n]);
+    assert.deepEqual([errors.join(), (await group(root, ns)).lag], ["Reject: early", 1n]);
 
     // A worker that owns its process also covers derived promises, but no other errors.
     async function run(key, promise) {

@@ -193,6 +193,8 @@ export class Steps {
       scope.failed.delete(name);
       return step;
     } catch (error) {
+      // The handler can end before it has awaited this call.
+      if (kind === "wait" ? error instanceof LeaseLost : this.#refusal) expectRejection(error);
       // This also keeps a loop that catches everything from blocking the event loop.
       await this.#order.turn();
       scope.failed.delete(name);

@@ -1,4 +1,4 @@
-// A transport for `useChat` of the AI SDK. docs/ai-sdk.md has the tables that it expects.
+// A transport for `useChat`, and an agent. docs/ai-sdk.md has the tables that they expect.
 
 import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
@@ -25,6 +25,8 @@ import { notify } from "./platform.js";
 import { json } from "./values.js";
 import { abortable } from "./waiting.js";
 
+export { chatAgent } from "./agent/agent.js";
+export type { AgentOptions, ToolContext } from "./agent/options.js";
 export { waitForApprovals } from "./chat/approvals.js";
 export type { WatchOptions } from "./chat/mirror.js";
 export { toMessage } from "./chat/turns.js";
@@ -133,7 +135,7 @@ export class DuetChatTransport implements Transport {
   }
 
   /**
-   * Keeps the messages of `useChat` equal to the stored ones, until the returned function is called.
+   * Keeps the messages of `useChat` equal to the table, until the returned function is called.
    * The page then gets the messages that the agent begins, and those of other tabs.
    */
   watch(chatId: string, options: WatchOptions): () => void {

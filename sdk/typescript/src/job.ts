@@ -144,6 +144,11 @@ export class Job<R = Row> {
     return new Job(row as R, table, lease, writes, sender);
   }
 
+  /** Returns the parts of a job that only this package uses. */
+  static internals<R>(job: Job<R>): { lease: Lease; steps: Steps } {
+    return { lease: job.#lease, steps: job.#steps };
+  }
+
   /** Calls a handler with its job. */
   static run<R>(job: Job<R>, handler: (job: Job<R>) => unknown): Promise<unknown> {
     return job.#steps.runHandler(() => handler(job));

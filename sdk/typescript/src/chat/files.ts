@@ -12,8 +12,8 @@ const DOWNLOADS_MAX_SECONDS = 10;
 const SLICE_BYTES = 8192;
 
 /**
- * Returns the URLs of the attachments by their rows. Later rows have priority. `known` is an earlier
- * result, whose files are not loaded again.
+ * Returns the URLs of the attachments by their rows. Later rows have priority. `known` is an
+ * earlier result, whose files are not loaded again.
  */
 export async function dataUrls(
   { client, name }: ChatTable,
@@ -43,7 +43,7 @@ export async function dataUrls(
   return urls;
 }
 
-function base64(bytes: Uint8Array): string {
+export function base64(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
     text += String.fromCharCode(...bytes.subarray(at, at + SLICE_BYTES));

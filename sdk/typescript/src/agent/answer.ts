@@ -1,0 +1,88 @@
+// The row of an answer, which each step of its job replaces.
+
+import { answerId } from "../chat/messages.js";
+import type { MessageRow } from "../chat/table.js";
+import { Job } from "../job.js";
+import { defined, EMPTY, interrupted, textOf, type ChatMessage, type Part } from "../parts.js";
+import { qualified, statement } from "../sql.js";
+import { json } from "../values.js";
+
+/** The result of a step. It has only the changed parts, because all steps share a limit. */
+export interface Change {
+  /** The parts by their positions. */
+  changed: Record<number, Part>;
+  metadata?: unknown;
+  /** True if the answer is final with this change. */
+  isLast?: boolean;
+  isStopped?: boolean;
+}
+
+export class StoredAnswer {
+  /** The message after the steps that have returned. */
+  message: ChatMessage;
+  isFinal = false;
+  readonly #table: string;
+
+  constructor(
+    private readonly job: Job<MessageRow>,
+    table: string,
+  ) {
+    this.message = { ...EMPTY, id: answerId(job.row.id) };
+    this.#table = qualified(table);
+  }
+
+  /** Returns the change that leads to a message. */
+  changeTo({ parts, metadata }: ChatMessage): Change {
+    const changed = [...parts.entries()].filter(
+      ([at, part]) => json(part) !== json(this.message.parts[at]),
+    );
+    return { changed: Object.fromEntries(changed), metadata };
+  }
+
+  /** Runs a step, which commits the row with the change that `work` returns. */
+  async step<C extends Change>(name: string, work: () => C | Promise<C>): Promise<C> {
+    const store = async (): Promise<C> => {
+      const change = await work();
+      this.#write(this.#after(change), change.isStopped === true);
+      return change;
+    };
+    const change = (await Job.internals(this.job).steps.step(name, store, true)) as C;
+    [this.message, this.isFinal] = [this.#after(change), change.isLast === true];
+    return change;
+  }
+
+  /** Makes the answer final with the acknowledgement of a cancelled job. */
+  stop(): void {
+    this.#write({ ...interrupted(this.message), unfinished: undefined }, true);
+  }
+
+  /** Stores an error at once. It is no step, so that the job can fail again after a redrive. */
+  async fail(text: string): Promise<void> {
+    const { lease } = Job.internals(this.job);
+    const sql = `
+      INSERT INTO ${this.#table} (id, chat_id, author, reply_to, body, error)
+      SELECT id || '-answer', chat_id, 'agent', id, '', $2 FROM ${this.#table} WHERE id = $1
+      ON CONFLICT (id) DO UPDATE SET error = excluded.error`;
+    await lease.write(
+      statement(sql, [this.job.row.id, text], this.job.user),
+      lease.span.traceparent,
+    );
+  }
+
+  #after({ changed, metadata = this.message.metadata, isLast }: Change): ChatMessage {
+    const parts = Object.assign([...this.message.parts], changed);
+    const unfinished = isLast ? undefined : (this.message.unfinished ?? 0) + 1;
+    return defined({ ...this.message, parts, metadata, unfinished });
+  }
+
+  /** A question that has been deleted gets no row. After a redrive, this removes the error. */
+  #write(message: ChatMessage, isStopped: boolean): void {
+    const sql = `
+      INSERT INTO ${this.#table} (id, chat_id, author, reply_to, body, ui_message, stopped)
+      SELECT id || '-answer', chat_id, 'agent', id, $2, $3::json, $4
+      FROM ${this.#table} WHERE id = $1
+      ON CONFLICT (id) DO UPDATE SET body = excluded.body, ui_message = excluded.ui_message,
+        stopped = excluded.stopped, error = NULL`;
+    this.job.write(sql, [this.job.row.id, textOf(message), json(message), isStopped]);
+  }
+}

@@ -1,12 +1,11 @@
-// The lists of chats and rooms, and the open one. Everything that they show is a live row.
+// The lists of chats and rooms, and the open one. The lists show live rows.
 
 import { AuthenticationError, type Client } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useSyncExternalStore, type ReactNode } from "react";
 
-import { isFinal, type Member, type Message, type Todo } from "../src/shared.js";
-import { Composer } from "./composer.js";
-import { Exchange } from "./exchange.js";
+import type { Member, Message, Todo } from "../src/shared.js";
+import { Conversation } from "./conversation.js";
 import { Room, roomOf, Rooms } from "./room.js";
 
 interface Props {
@@ -39,25 +38,9 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
     if (error instanceof AuthenticationError) onLogOut();
   }, [error, onLogOut]);
 
-  const answers = new Map(messages.rows.map((row) => [row.reply_to, row]));
   const everyQuestion = messages.rows.filter((row) => row.author === "user");
-  const questions = everyQuestion.filter((row) => row.chat_id === chatId);
-  const waiting = questions.filter((row) => !row.stopped && !isFinal(answers.get(row.id)));
   // The first question of a chat is its title, and the chat with the latest question comes first.
   const chats = [...new Map(everyQuestion.toReversed().map((row) => [row.chat_id, row])).values()];
-
-  async function send(body: string, file: File | undefined): Promise<void> {
-    const sql = `INSERT INTO chat.messages (chat_id, author, body, attachment)
-                 VALUES ($1, 'user', $2, ${file ? "FILE('file')" : "NULL"})`;
-    await db.sql(sql, [chatId, body], { files: file && { file } });
-  }
-
-  // No worker answers a question that is cancelled while it waits, so its row records the stop.
-  async function stop(): Promise<void> {
-    const ids = waiting.map((row) => row.id);
-    await db.cancel("chat.questions", chatId);
-    await db.sql("UPDATE chat.messages SET stopped = true WHERE id = ANY($1::text[])", [ids]);
-  }
 
   return (
     <div className="layout">
@@ -93,27 +76,11 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
             {STATUS[messages.status]}
           </span>
         </header>
+        {error && <p role="alert">{error.message}</p>}
         {room ? (
           <Room key={room} {...{ db, user, room, members: members.rows }} />
         ) : (
-          <>
-            <div className="scroll">
-              <div className="conversation" role="log">
-                {messages.status === "live" && questions.length === 0 && (
-                  <p className="empty">
-                    Ask anything. Then reload the page or kill a node during the answer: it goes on.
-                  </p>
-                )}
-                {questions.map((question) => {
-                  const answer = answers.get(question.id);
-                  const isLast = question === questions.at(-1);
-                  return <Exchange key={question.id} {...{ db, question, answer, isLast }} />;
-                })}
-                {error && <p role="alert">{error.message}</p>}
-              </div>
-            </div>
-            <Composer onSend={send} onStop={waiting.length > 0 ? stop : undefined} />
-          </>
+          <Conversation key={chatId} {...{ db, chatId, rows: messages.rows }} />
         )}
       </main>
     </div>

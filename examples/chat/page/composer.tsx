@@ -22,7 +22,7 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
     action().catch((error: Error) => setProblem(error.message));
   }
 
-  // The text stays in the field until the cluster has it.
+  // The text stays in the field if `onSend` fails.
   async function send(): Promise<void> {
     setSending(true);
     await onSend(body.trim(), file).finally(() => setSending(false));

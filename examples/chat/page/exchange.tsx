@@ -1,18 +1,24 @@
 // A question and its answer.
 
 import type { UIMessage } from "ai";
-import { currentAnswer, currentMessage, type Client, type FileCell, type TokenRow } from "duetdb";
+import { currentAnswer, textOf, type Client, type FileCell, type TokenRow } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useState, type ReactNode } from "react";
 
-import { isFinal, type Message } from "../src/shared.js";
-import { Parts } from "./parts.js";
+import { Parts, type Respond } from "./parts.js";
 
-interface Props {
+interface QuestionProps {
   db: Client;
-  question: Message;
-  answer: Message | undefined;
-  isLast: boolean;
+  message: UIMessage;
+  file: FileCell | null | undefined;
+}
+
+interface AnswerProps {
+  parts: UIMessage["parts"];
+  isBusy: boolean;
+  isStopped: boolean;
+  error: string | undefined;
+  onRespond: Respond;
 }
 
 interface StreamedProps {
@@ -23,47 +29,25 @@ interface StreamedProps {
 
 const PREVIEW_MAX_BYTES = 10_000_000;
 
-export function Exchange(props: Props): ReactNode {
-  const { db, question, answer, isLast } = props;
-  const isStopped = answer && isFinal(answer) ? answer.stopped : question.stopped;
-  const parts = answer?.ui_message?.parts ?? [{ type: "text", text: answer?.body ?? "" }];
-  // After a stop, the tokens stay in view until the worker has stored them.
-  const isStreamed = !isFinal(answer) && (!isStopped || isLast);
+export function Question({ db, message, file }: QuestionProps): ReactNode {
+  const sent = message.parts.find((part) => part.type === "file");
+  const text = textOf(message);
   return (
-    <>
-      <article className="question">
-        {question.attachment && <Attachment db={db} file={question.attachment} />}
-        {question.body && <p>{question.body}</p>}
-      </article>
-      <article className="answer" aria-busy={!isFinal(answer) && !isStopped}>
-        {isStreamed ? <Unfinished {...props} /> : <Parts parts={parts} />}
-        {isStopped && <small>Stopped</small>}
-        {answer?.error && <small role="alert">No answer: {answer.error}</small>}
-      </article>
-    </>
+    <article className="question">
+      {file ? <Attachment db={db} file={file} /> : sent && <small>{sent.filename}</small>}
+      {text && <p>{text}</p>}
+    </article>
   );
 }
 
-/** Shows an answer that grows, or that waits for the user's approval. */
-function Unfinished({ db, question, answer }: Props): ReactNode {
-  const where = { question: question.id };
-  const { rows, error } = useLiveRows<TokenRow>(db, "chat.tokens", { where });
-  const { parts } = currentMessage<UIMessage>(rows, question.id, answer?.ui_message);
-
-  // The name binds the response to its request, so that it can approve nothing else.
-  async function respond(id: string, approved: boolean): Promise<void> {
-    const reached = await db.signal("chat.questions", question.chat_id, `approval:${id}`, {
-      approved,
-    });
-    if (reached === 0) throw new Error("The agent no longer waits for this.");
-  }
-
+export function Answer({ parts, isBusy, isStopped, error, onRespond }: AnswerProps): ReactNode {
   return (
-    <>
-      <Parts parts={parts} onRespond={question.stopped ? undefined : respond} />
-      {parts.every(({ type }) => type === "step-start") && <p />}
-      {error && <small role="alert">{error.message}</small>}
-    </>
+    <article className="answer" aria-busy={isBusy}>
+      <Parts parts={parts} onRespond={onRespond} />
+      {isBusy && parts.every(({ type }) => type === "step-start") && <p />}
+      {isStopped && <small>Stopped</small>}
+      {error && <small role="alert">No answer: {error}</small>}
+    </article>
   );
 }
 

@@ -1,15 +1,14 @@
 // The parts of an answer: its text, the model's reasoning, and the calls of tools.
 
 import type { DynamicToolUIPart, ToolUIPart, UIMessage } from "ai";
-import { useState, type ReactNode } from "react";
+import type { ReactNode } from "react";
 
 /** Sends the user's response to a request for approval. */
-type Respond = (id: string, approved: boolean) => Promise<void>;
+export type Respond = (id: string, approved: boolean) => void;
 
 interface Props {
   parts: UIMessage["parts"];
-  /** Given while a job can get the response. */
-  onRespond?: Respond;
+  onRespond: Respond;
 }
 
 const STATES = {
@@ -36,40 +35,25 @@ export function Parts({ parts, onRespond }: Props): ReactNode {
   });
 }
 
-function Call(props: { part: ToolUIPart | DynamicToolUIPart; onRespond?: Respond }): ReactNode {
+function Call(props: { part: ToolUIPart | DynamicToolUIPart; onRespond: Respond }): ReactNode {
   const { part, onRespond } = props;
-  const [answered, setAnswered] = useState<string>();
-  const [problem, setProblem] = useState("");
   const name = "toolName" in part ? part.toolName : part.type.slice("tool-".length);
   const id = part.state === "approval-requested" ? part.approval.id : undefined;
-
-  function respond(approved: boolean): void {
-    if (id === undefined) return;
-    setAnswered(id);
-    setProblem("");
-    onRespond?.(id, approved).catch((error: Error) => {
-      setAnswered(undefined);
-      setProblem(error.message);
-    });
-  }
 
   return (
     <div className="call" role="group" aria-label={name}>
       <code>
         {name} {JSON.stringify(part.input)}
       </code>
-      <small>{id !== undefined && !onRespond ? "Not run" : STATES[part.state]}</small>
-      {id !== undefined && onRespond && (
+      <small>{STATES[part.state]}</small>
+      {id !== undefined && (
         <>
-          <button disabled={answered === id} onClick={() => respond(false)}>
-            Deny
-          </button>
-          <button className="primary" disabled={answered === id} onClick={() => respond(true)}>
+          <button onClick={() => onRespond(id, false)}>Deny</button>
+          <button className="primary" onClick={() => onRespond(id, true)}>
             Approve
           </button>
         </>
       )}
-      {problem && <small role="alert">{problem}</small>}
     </div>
   );
 }

@@ -6,7 +6,6 @@ import {
   streamText,
   toUIMessageStream,
   type ModelMessage,
-  type ToolSet,
   type UIMessageChunk,
 } from "ai";
 import { Reject, RetryLater } from "duetdb";
@@ -18,23 +17,21 @@ const name = OPENAI_MODEL || "default";
 /** The name of the model, or null if there is none. */
 export const model = baseURL ? name : null;
 const provider = baseURL && createOpenAICompatible({ name: "server", baseURL, apiKey });
+export const languageModel = provider ? provider(name) : echo;
 
-/** Returns the chunks of one call of the model. Each call of a tool needs the user's approval. */
+/** Returns the chunks of one call of the model, for the answers in rooms. */
 export function answer(
   messages: ModelMessage[],
   abortSignal: AbortSignal,
-  tools?: ToolSet,
 ): ReadableStream<UIMessageChunk> {
   const { stream } = streamText({
-    model: provider ? provider(name) : echo,
+    model: languageModel,
     messages,
-    tools,
-    toolApproval: () => "user-approval",
     abortSignal,
     // The consumer group repeats a failed attempt.
     maxRetries: 0,
   });
-  return toUIMessageStream({ stream, tools, onError: fail, redactToolErrors: false });
+  return toUIMessageStream({ stream, onError: fail });
 }
 
 /** Ends the attempt. The user sees its error, and `streamText` logs the provider's details. */

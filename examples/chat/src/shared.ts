@@ -1,7 +1,8 @@
 // What the page, the worker and the launcher have in common.
 
-import type { UIMessage } from "ai";
-import type { FileCell } from "duetdb";
+import type { ChatMessage, FileCell } from "duetdb";
+
+export const TABLES = { messages: "chat.messages", tokens: "chat.tokens" };
 
 /** A row of `chat.messages`. */
 export interface Message {
@@ -13,19 +14,7 @@ export interface Message {
   attachment: FileCell | null;
   stopped: boolean;
   error: string | null;
-  ui_message: UIMessage | null;
-}
-
-/** Returns true if a message waits for the user to approve the call of a tool. */
-export function isWaiting(message: UIMessage | null): boolean {
-  return (
-    message?.parts.some((part) => "state" in part && part.state === "approval-requested") ?? false
-  );
-}
-
-/** Returns true if no worker will change this answer. */
-export function isFinal(answer: Message | undefined): boolean {
-  return answer !== undefined && (answer.error !== null || !isWaiting(answer.ui_message));
+  ui_message: ChatMessage | null;
 }
 
 /** A row of `chat.todos`. */

@@ -22,7 +22,7 @@ export async function serveSite(port: number, config: Config): Promise<string> {
     ["/config.json", ["application/json", JSON.stringify(config)]],
   ]);
   const nodes = config.nodes.join(" ");
-  const policy = `default-src 'self'; img-src blob: data:; connect-src 'self' ${nodes}`;
+  const policy = `default-src 'self'; img-src blob: data:; connect-src 'self' data: ${nodes}`;
   const server = createServer((request, response) => {
     const file = files.get(request.url?.split("?")[0] ?? "");
     response.writeHead(file ? 200 : 404, {

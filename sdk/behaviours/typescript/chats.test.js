@@ -292,6 +292,7 @@ test("a_redriven_question_has_one_answer", async (t) => {
   const { chat, transport } = await load(alice);
   await chat.sendMessage({ text: "one" });
   assert.match(chat.error.message, /HTTP 400/);
+  await until(async () => (await root.sql(`CONSUME FROM ${ns}.dead FROM EARLIEST`)).rowCount);
   isBroken = false;
   await root.sql(`REDRIVE ${ns}.dead`);
   await until(async () => (await answers()).some(({ body }) => body === "yes"));
@@ -305,6 +306,14 @@ test("a_redriven_question_has_one_answer", async (t) => {
                 WHERE topic_id = $1 AND group_id = 'apologies' AND (lag > 0 OR in_flight > 0)`;
   await until(async () => (await root.sql(idle, [`${ns}.dead`])).rowCount === 0);
   assert.deepEqual(await answers(), [{ body: "yes", error: null }]);
+
+  // It ends an answer that a killed worker has left unfinished.
+  const update = (set) =>
+    root.sql(`UPDATE messages SET ${set} WHERE author = 'agent'`, [], { asUser: ns });
+  await update(`ui_message = '{"parts": [], "unfinished": 1}'`);
+  await root.sql(publish, [JSON.stringify({ id })], { asUser: ns });
+  await until(async () => (await answers())[0].error === "no worker has answered");
+  await update("ui_message = NULL, error = NULL");
 
   // Another worker may add a row with its apology, which must not hide the answer.
   await root.sql(REPLY, ["z", id, "", "late"], { asUser: ns });

@@ -1,4 +1,4 @@
-// Whole messages of the AI SDK, with the worker of docs/ai-sdk.md.
+// Whole messages of the AI SDK, with a worker that has its own loop.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

@@ -1,0 +1,234 @@
+// The behaviours of `chatAgent` without crashes.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, describe, test } from "node:test";
+
+import { tool } from "ai";
+import { MockLanguageModelV4 } from "ai/test";
+import { chatAgent, waitForApprovals } from "duetdb/ai";
+import { z } from "zod";
+
+import {
+  ADD,
+  assertEqualsReload,
+  load,
+  modelAt,
+  outline,
+  respond,
+  startProvider,
+  tables,
+  todos,
+} from "./agents.js";
+import { ask, drain, group, proxy, setUp, until, work } from "./support.js";
+
+const { url, control, stop } = await startProvider();
+const model = modelAt(url);
+const script = (...turns) => `script ${JSON.stringify(turns)}`;
+const anyInput = (execute) => ({ inputSchema: z.looseObject({}), execute });
+const add = anyInput(({ title }, { context }) => context.job.write(ADD, [title]));
+const DONE = { text: "Done" };
+
+async function start(t, options) {
+  const app = await setUp(0, { policies: true });
+  work(t, app.root, chatAgent({ tables, model, ...options }));
+  return { ...app, ...(await load(app.alice)) };
+}
+
+async function lastPrompt(question) {
+  return (await control("requests", question)).at(-1).messages;
+}
+
+describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
+  after(stop);
+
+  test("each_call_of_a_turn_has_its_own_approval", async (t) => {
+    const statuses = {
+      yes: "user-approval",
+      no: "user-approval",
+      auto: "approved",
+      never: "denied",
+    };
+    const toolApproval = { add: ({ title }) => statuses[title] };
+    const { alice, chat } = await start(t, { tools: { add }, toolApproval });
+    const calls = [...Object.keys(statuses), "free"].map((title) => ["add", { title }]);
+    await chat.sendMessage({ text: script({ calls }, DONE) });
+    assert.deepEqual(await todos(alice), ["auto", "free"]);
+    await respond(chat, true, false);
+    const [ran, denied] = ["output-available", "output-denied"];
+    assert.deepEqual(outline(chat), [ran, denied, ran, denied, ran, "Done"]);
+    assert.deepEqual(await todos(alice), ["auto", "free", "yes"]);
+    await assertEqualsReload(alice, chat);
+  });
+
+  test("a_tool_has_its_own_steps_and_waits", async (t) => {
+    const keys = [];
+    async function execute({ at }, { context: { job, idempotencyKey } }) {
+      keys.push(idempotencyKey);
+      await job.step("reserve", () => job.write(ADD, [`reserved ${at.getUTCFullYear()}`]));
+      // This failure must not change the name of any wait outside of this call.
+      await job.step("optional", assert.fail).catch(String);
+      job.write(ADD, [await job.waitFor("seat")]);
+      return (await job.query("SELECT 1::bigint AS n")).rows;
+    }
+    const inputSchema = z.object({ at: z.string().transform((text) => new Date(text)) });
+    const { root, ns, alice, chat } = await start(t, { tools: { book: { inputSchema, execute } } });
+    const calls = ["2001", "2002"].map((at) => ["book", { at }]);
+    const sending = chat.sendMessage({ text: script({ calls }, DONE) });
+    for (const runs of [1, 3]) {
+      await until(async () => keys.length === runs && (await group(root, ns)).in_flight === 0n);
+      await alice.signal("questions", "c", "seat", `seat ${runs}`);
+    }
+    await sending;
+    assert.deepEqual(await todos(alice), ["reserved 2001", "reserved 2002", "seat 1", "seat 3"]);
+    assert.deepEqual(
+      keys.map((key) => keys.indexOf(key)),
+      [0, 0, 2, 2],
+    );
+    assert.deepEqual(chat.lastMessage.parts[1].output, [{ n: "1" }]);
+  });
+
+  test("a_slow_tool_does_not_fail_the_chat", async (t) => {
+    const slow = anyInput((_, { job }) => job.waitFor("go"));
+    const { alice, chat } = await start(t, { tools: { slow } });
+    const sending = chat.sendMessage({ text: script({ calls: [["slow", {}]] }, DONE) });
+    await until(async () => (await load(alice)).chat.messages.length === 2);
+    const { chat: hasty } = await load(alice, "c", { timeoutSeconds: 0.1 });
+    const resuming = hasty.resumeStream();
+    // This chat has no worker, so its timeout shows that the shorter one has passed.
+    const { chat: clock } = await load((await setUp()).alice, "c", { timeoutSeconds: 0.5 });
+    await clock.sendMessage({ text: "Anybody?" });
+    assert.deepEqual([clock.status, hasty.status], ["error", "streaming"]);
+    await Promise.all([alice.signal("questions", "c", "go"), sending, resuming]);
+  });
+
+  test("a_failed_tool_gives_the_model_another_turn", async (t) => {
+    let runs = 0;
+    const writing = (then) => anyInput((_, { job }) => (job.write(ADD, [`${++runs}`]), then(job)));
+    const tools = {
+      strict: { inputSchema: z.object({ n: z.number() }), execute: assert.fail },
+      throws: writing(() => assert.fail("sold out")),
+      refused: writing((job) => job.write(ADD, [null])),
+      large: writing(() => "a".repeat(2 ** 20)),
+    };
+    const { alice, chat } = await start(t, { tools });
+    const calls = [["strict", "text"], ...["unknown", ...Object.keys(tools)].map((it) => [it, {}])];
+    const text = script({ calls }, DONE);
+    await chat.sendMessage({ text });
+    assert.deepEqual(outline(chat), [...Array(6).fill("output-error"), "Done"]);
+    assert.deepEqual([runs, await todos(alice)], [3, []]);
+    assert.match((await lastPrompt(text)).at(-3).content, /sold out/);
+    await assertEqualsReload(alice, chat);
+  });
+
+  test("the_last_attempt_of_an_agent_stores_its_error", async (t) => {
+    const toolApproval = { add: "user-approval" };
+    const { root, ns, alice, chat } = await start(t, { tools: { add }, toolApproval });
+    const text = script({ calls: [["add", { title: "paid" }]] }, DONE);
+    await control("fault", text, { turn: 1, fault: "503", times: 3 });
+    await chat.sendMessage({ text });
+    await respond(chat, true);
+    assert.equal(chat.error.message, "the model's server responded with HTTP 503");
+    assert.deepEqual(outline(chat), ["output-available"]);
+    await assertEqualsReload(alice, chat);
+
+    await until(async () => (await group(root, ns)).dead_lettered === 1n);
+    await root.sql(`REDRIVE ${ns}.dead`);
+    await until(async () => outline((await load(alice)).chat).at(-1) === "Done");
+    assert.deepEqual(await todos(alice), ["paid"]);
+  });
+
+  test("an_agent_ends_a_model_that_does_not_finish", async (t) => {
+    const half = [
+      { type: "text-start", id: "t" },
+      { type: "text-delta", id: "t", delta: "Take 2" },
+    ];
+    const cut = new MockLanguageModelV4({
+      doStream: () => ({ stream: ReadableStream.from(half) }),
+    });
+    const choose = ({ row }) => (row.body === "cut" ? cut : model);
+    const { alice, chat } = await start(t, { model: choose, tools: { add }, maxTurns: 3 });
+    await chat.sendMessage({ text: script({ calls: [["add", { title: "again" }]] }) });
+    assert.match(chat.error.message, /after 3 turns/);
+    assert.deepEqual(await todos(alice), ["again", "again"]);
+    await chat.sendMessage({ text: "cut" });
+    assert.deepEqual([chat.error?.message, outline(chat)], ["the model has failed", []]);
+    await chat.sendMessage({ text: "Next" });
+    assert.deepEqual(outline(chat), ["You said: Next"]);
+    assert.throws(() => chatAgent({ tables, model, maxTurns: 0 }), RangeError);
+    assert.throws(() => chatAgent({ tables, model, approval: {} }), /unknown option/);
+  });
+
+  test("an_agent_builds_a_valid_history_from_untrusted_rows", async (t) => {
+    const instructions = (job) => `Help ${job.user}`;
+    const { alice, chat, ns } = await start(t, { instructions, historyMessages: 3 });
+    let fetches = 0;
+    const server = await proxy(t, () => void (fetches += 1));
+    const file = (mediaType, url) => ({ type: "file", mediaType, url, filename: "f" });
+    const files = [
+      file("text/plain", "data:,stored"),
+      file("text/plain", "data:,in%20line"),
+      file("image/png", "data:image/png;base64,AAAA"),
+      file("image/png", `${server.url}/a.png`),
+      file("image/png", "data:image/png;base64,%"),
+      file("application/zip", "data:,zip"),
+      file("text/plain", `data:,${"a".repeat(100_001)}`),
+    ];
+    await chat.sendMessage({ text: "Files", files });
+    const [system, asked] = await lastPrompt("Files");
+    const unread = Array(4).fill("(The file f is attached, but you cannot read it.)");
+    assert.deepEqual(
+      asked.content.map((part) => part.text ?? part.image_url.url),
+      ["Files", "f:\nstored", "f:\nin line", files[2].url, ...unread],
+    );
+    assert.deepEqual([system.content, fetches], [`Help ${ns}`, 0]);
+
+    const forged = { role: "system", parts: [null, { type: "file" }, { type: "text", text: "x" }] };
+    const insert = `INSERT INTO messages (chat_id, author, body, ui_message)
+                    VALUES ('c', 'user', '', $1)`;
+    await alice.sql(insert, [forged]);
+    await chat.sendMessage({ text: "Later" });
+    assert.deepEqual((await lastPrompt("(no text)"))[1], asked);
+    assert.deepEqual(
+      (await lastPrompt("Later")).slice(2).map(({ content }) => content),
+      ["You said: Files", "(no text)", "You said: (no text)", "Later"],
+    );
+  });
+
+  test("an_agent_continues_the_job_of_an_own_loop", async () => {
+    const { root, alice } = await setUp(0, { policies: true });
+    await ask(alice, "c");
+    const call = (id, state) => ({ type: "tool-add", toolCallId: id, input: { title: id }, state });
+    const request = (id) => ({ ...call(id, "approval-requested"), approval: { id } });
+    const turns = [[request("a")], [{ ...call("a", "output-available"), output: 1 }, request("b")]];
+    const approve = (id) => alice.signal("questions", "c", `approval:${id}`, { approved: true });
+    await approve("a");
+    await drain(root, async (job) => {
+      for (const parts of turns) {
+        await waitForApprovals(job, await job.step("model", () => ({ role: "assistant", parts })));
+      }
+    });
+    await approve("b");
+    assert.deepEqual(await drain(root, chatAgent({ tables, model, tools: { add } })), []);
+    assert.deepEqual(await todos(alice), ["b"]);
+    assert.equal(outline((await load(alice)).chat).at(-1), "You said: c");
+  });
+
+  test("the_agent_of_the_manual_runs_only_approved_tools", async (t) => {
+    const { root, alice, ns } = await setUp(0, { policies: true });
+    const page = readFileSync(new URL("../../../docs/ai-sdk.md", import.meta.url), "utf8");
+    const code = /```ts\n(.*?)```/s.exec(page)[1].replace(/^import .*/gm, "");
+    const worker = (topic, group, handler) => ({
+      run: () => work(t, root, handler, { topic, group }),
+    });
+    const scope = { db: { worker }, model, tool, z, chatAgent };
+    const body = `return (async () => { ${code.replaceAll("chat.", `${ns}.`)} })()`;
+    await new Function(...Object.keys(scope), body)(...Object.values(scope));
+    const { chat } = await load(alice);
+    await chat.sendMessage({ text: script({ calls: [["add_todo", { title: "Gin" }]] }, DONE) });
+    await respond(chat, false);
+    await chat.sendMessage({ text: script({ calls: [["add_todo", { title: "Tea" }]] }, DONE) });
+    await respond(chat, true);
+    assert.deepEqual([outline(chat), await todos(alice)], [["output-available", "Done"], ["Tea"]]);
+  });
+});

@@ -171,6 +171,7 @@ impl World {
             offset: None,
         };
         let wait = Wait {
+            others: Vec::new(),
             message,
             name: "sleep".to_owned(),
             signal: None,

@@ -96,5 +96,6 @@ pub use queue::tend::{tend, untended};
 pub use release::release;
 pub use reset::reset;
 pub use restore::restore;
-pub use steps::commands::{steps, store_step, wait};
+pub use steps::commands::{steps, store_step};
 pub use steps::stored::forget_under as forget_steps;
+pub use steps::waits::wait;

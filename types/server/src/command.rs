@@ -23,7 +23,7 @@ pub use self::groups::{
 pub use self::purge::Purge;
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
-pub use self::steps::{LeasedMessage, Notify, Signal, StoreStep, Wait};
+pub use self::steps::{Awaited, LeasedMessage, Notify, Signal, StoreStep, Wait};
 pub use self::user_bytes::{CountBytes, UseBytes};
 use crate::Feature;
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
@@ -450,6 +450,7 @@ impl CommandKind {
             AdvanceSequence(_) => Feature::Sequences.version(),
             UseBytes(_) | CountBytes(_) => Feature::UserBytes.version(),
             CountMessages(_) => Feature::MessageLimits.version(),
+            Wait(wait) if !wait.others.is_empty() => Feature::SeveralWaits.version(),
             StoreStep(_) | Wait(_) | Notify(_) => Feature::Steps.version(),
             Relay(_) => u32::MAX,
         }

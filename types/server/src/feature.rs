@@ -191,4 +191,6 @@ features! {
     Zones2026f = 13,
     /// The system's default for `json_as_json`.
     JsonAsJson = 13,
+    /// A `Wait` can have several waits, and a wait moves to the end of the steps when it finishes.
+    SeveralWaits = 13,
 }

@@ -22,7 +22,8 @@ pub struct Step {
     /// The time at which the signal was sent, or else at which the record got its state.
     #[prost(int64, tag = "5")]
     pub at: WallTimeUs,
-    /// The place among the records of the message, in the order in which they were first stored.
+    /// The place among the records of the message, in the order in which they were stored. With
+    /// `Feature::SeveralWaits`, a wait gets a new place when it finishes.
     #[prost(uint64, tag = "6")]
     pub number: u64,
     /// The deadline of a wait, which is [`LeaseTimeMs::MAX`] without a timeout, or the arrival of

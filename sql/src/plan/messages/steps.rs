@@ -15,7 +15,7 @@ use sql_syntax::names::check_new;
 use sql_syntax::statement::{self, Given, GivenValue, ShowCancelled};
 use storage::Snapshot;
 use types::cell::to_text;
-use types::command::{CommandKind, LeasedMessage, Notify, Signal, StoreStep, Wait};
+use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, StoreStep, Wait};
 use types::ids::{LogIndex, TopicId};
 use types::limits::{
     SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS,
@@ -100,6 +100,20 @@ pub(in crate::plan) fn step(context: &Context<'_>, step: &statement::StoreStep) 
 
 pub(in crate::plan) fn wait(context: &Context<'_>, wait: &statement::Wait) -> Result<Plan> {
     let (topic, message) = leased(context, &wait.message, "WAIT")?;
+    let mut waits = wait.waits.iter().map(|of| awaited(context, of));
+    let first = waits.next().transpose()?.unwrap_or_default();
+    let mut draft = consumer_draft(context, &topic)?;
+    draft.command(CommandKind::Wait(Wait {
+        message,
+        name: first.name,
+        signal: first.signal,
+        timeout_ms: first.timeout_ms,
+        others: waits.collect::<Result<_>>()?,
+    }));
+    Ok(draft.into_plan(Answer::done(""))?)
+}
+
+fn awaited(context: &Context<'_>, wait: &statement::Awaited) -> Result<Awaited> {
     let name = step_name(context, &wait.name, "name of a wait")?;
     let signal = wait.signal.as_ref();
     let signal = signal.filter(|signal| !signal.is_null(context.params));
@@ -111,14 +125,11 @@ pub(in crate::plan) fn wait(context: &Context<'_>, wait: &statement::Wait) -> Re
     if timeout_ms.is_some_and(|ms| ms > WAIT_MAX_MS) {
         return Err(invalid(format!("timeout_ms must be at most {WAIT_MAX_MS}")).into());
     }
-    let mut draft = consumer_draft(context, &topic)?;
-    draft.command(CommandKind::Wait(Wait {
-        message,
+    Ok(Awaited {
         name,
         signal: signal.transpose()?,
         timeout_ms,
-    }));
-    Ok(draft.into_plan(Answer::done(""))?)
+    })
 }
 
 /// Plans SIGNAL or CANCEL. In EXECUTE AS USER, it has the rights of the target user.

@@ -8,7 +8,7 @@ use super::queues::{given_number, given_text, given_value};
 use super::tokens::Tokens;
 use super::topics::{fence, topic_and_group};
 use crate::statement::{
-    Given, LeasedMessage, Notify, ShowCancelled, Signal, Statement, StoreStep, Wait,
+    Awaited, Given, LeasedMessage, Notify, ShowCancelled, Signal, Statement, StoreStep, Wait,
 };
 
 /// Parses `topic GROUP group LEASE id [OFFSET n]`.
@@ -47,17 +47,21 @@ pub(super) fn step(tokens: &mut Tokens<'_>) -> Result<Statement> {
 }
 
 pub(super) fn wait(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    let (message, name) = (leased_message(tokens)?, name(tokens)?);
+    let (message, waits) = (leased_message(tokens)?, tokens.list(awaited)?);
+    Ok(Statement::Wait(Box::new(Wait { message, waits })))
+}
+
+fn awaited(tokens: &mut Tokens<'_>) -> Result<Awaited> {
+    let name = name(tokens)?;
     let mut options = Options::parse(tokens)?;
     options.ignore_null(&["signal", "timeout_ms"]);
-    let wait = Wait {
-        message,
+    let wait = Awaited {
         name,
         signal: given_text(&mut options, "signal")?,
         timeout_ms: given_number(&mut options, "timeout_ms")?,
     };
     options.none_left("signal and timeout_ms")?;
-    Ok(Statement::Wait(Box::new(wait)))
+    Ok(wait)
 }
 
 /// Returns true if STEPS or CANCELLED is next, and a name follows. Without one, the word is the
@@ -131,9 +135,9 @@ mod tests {
                 vec![Text, Text],
             ),
             (
-                "WAIT t GROUP 'g' LEASE 'l' NAME $1 WITH (signal = $2, timeout_ms = $3)",
+                "WAIT t GROUP 'g' LEASE 'l' NAME $1 WITH (signal = $2, timeout_ms = $3), NAME $4",
                 "WAIT",
-                vec![Text, Text, BigInt],
+                vec![Text, Text, BigInt, Text],
             ),
             (
                 "SHOW CANCELLED t GROUP $1 WITH (after = $2, timeout_seconds = $3)",

@@ -252,11 +252,16 @@ impl Statement {
                 step.message.params(&more)
             }
             Statement::ShowSteps(message) => message.params(&[]),
-            Statement::Wait(wait) => wait.message.params(&[
-                wait.name.param(TEXT),
-                optional(wait.signal.as_ref(), TEXT),
-                optional(wait.timeout_ms.as_ref(), NUMBER),
-            ]),
+            Statement::Wait(wait) => {
+                let more = wait.waits.iter().flat_map(|of| {
+                    [
+                        of.name.param(TEXT),
+                        optional(of.signal.as_ref(), TEXT),
+                        optional(of.timeout_ms.as_ref(), NUMBER),
+                    ]
+                });
+                wait.message.params(&more.collect::<Vec<_>>())
+            }
             Statement::ShowCancelled(show) => vec![
                 show.group.param(TEXT),
                 optional(show.after.as_ref(), NUMBER),

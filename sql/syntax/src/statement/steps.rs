@@ -34,6 +34,13 @@ pub struct StoreStep {
 pub struct Wait {
     /// The message that waits.
     pub message: LeasedMessage,
+    /// Its waits. There is at least one.
+    pub waits: Vec<Awaited>,
+}
+
+/// One of the waits of a WAIT statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Awaited {
     /// NAME: the name under which the result is stored.
     pub name: Given<String>,
     /// `signal`: the name of the signal that ends the wait. A sleep has none.

@@ -101,19 +101,22 @@ impl Index<'_> {
         Ok(())
     }
 
-    /// Adds a step or a wait that has just got its state to the last attempt at an item.
-    pub fn record_step(&mut self, offset: Offset, step: &Step) -> Result<()> {
+    /// Adds steps or waits that have just got their state to the last attempt at an item.
+    pub fn record_steps(&mut self, offset: Offset, steps: &[Step]) -> Result<()> {
         let number = self.get(offset)?.map_or(0, |item| item.delivery);
-        let at = match step.state() {
-            StepState::Signalled => step.at,
-            StepState::Done | StepState::TimedOut | StepState::Waiting => self.at.wall_time,
-        };
+        let now = self.at.wall_time;
         self.change_delivery(number, |delivery| {
-            if delivery.steps.len() < HISTORY_STEPS_MAX {
-                let (name, state) = (step.name.clone(), step.state);
-                delivery.steps.push(StepTime { name, state, at });
-            } else {
-                delivery.steps_omitted = delivery.steps_omitted.saturating_add(1);
+            for step in steps {
+                let at = match step.state() {
+                    StepState::Signalled => step.at,
+                    StepState::Done | StepState::TimedOut | StepState::Waiting => now,
+                };
+                if delivery.steps.len() < HISTORY_STEPS_MAX {
+                    let (name, state) = (step.name.clone(), step.state);
+                    delivery.steps.push(StepTime { name, state, at });
+                } else {
+                    delivery.steps_omitted = delivery.steps_omitted.saturating_add(1);
+                }
             }
         })
     }

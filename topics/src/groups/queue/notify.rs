@@ -106,30 +106,30 @@ fn run(
 }
 
 /// The search for the messages of a command in one group.
-struct Search {
-    group: String,
+pub(super) struct Search {
+    pub group: String,
     options: GroupOptions,
-    found: Vec<Found>,
+    pub found: Vec<Found>,
     /// Number of the messages that were read.
     messages: usize,
     /// Their size, in bytes.
     bytes: usize,
     /// True if a limit has ended the search.
-    is_cut_off: bool,
+    pub is_cut_off: bool,
     /// True if the index has not reached some jobs that a reset has kept.
     is_behind: bool,
 }
 
 #[derive(Clone, Copy)]
-struct Found {
-    partition: PartitionId,
-    offset: Offset,
+pub(super) struct Found {
+    pub partition: PartitionId,
+    pub offset: Offset,
     version: Version,
     /// True if the message waits for the signal, and the search prefers such a message.
     waits: bool,
 }
 
-fn count(groups: &[Search]) -> types::Result<u64> {
+pub(super) fn count(groups: &[Search]) -> types::Result<u64> {
     let count: u64 = groups.iter().map(|group| group.found.len() as u64).sum();
     if count == 0 && groups.iter().any(|group| group.is_cut_off) {
         let message = "too many messages of others wait under this key to search for one that the \
@@ -146,7 +146,11 @@ fn count(groups: &[Search]) -> types::Result<u64> {
     Ok(count)
 }
 
-fn search(read: &dyn Read, command: &Notify, prefers_waits: bool) -> storage::Result<Vec<Search>> {
+pub(super) fn search(
+    read: &dyn Read,
+    command: &Notify,
+    prefers_waits: bool,
+) -> storage::Result<Vec<Search>> {
     let mut groups = Vec::new();
     let is_signal = command.signal.is_some();
     let preferred = command.signal.as_ref().filter(|_| prefers_waits);
@@ -222,7 +226,9 @@ impl Search {
             let mut waits = false;
             if let Some(signal) = preferred.filter(|_| item.has_steps) {
                 let head = head_key((topic, &self.group, partition), offset);
-                waits = record::required::<Head>(read, &head)?.awaited == signal.name;
+                waits = record::required::<Head>(read, &head)?
+                    .awaited
+                    .contains(&signal.name);
             }
             if waits_end.is_some() && !waits {
                 passed += 1;
@@ -266,7 +272,7 @@ impl Search {
     }
 }
 
-fn item_at(read: &dyn Read, place: Place<'_>, offset: Offset) -> storage::Result<Item> {
+pub(super) fn item_at(read: &dyn Read, place: Place<'_>, offset: Offset) -> storage::Result<Item> {
     let items = part_prefix(place.0, place.1, place.2, Part::Item);
     record::required(read, &numbered(&items, offset))
 }
@@ -303,7 +309,7 @@ fn send(
         checked.push((place, &search.options, found.offset, stored));
     }
     for (place, options, offset, stored) in checked {
-        let is_awaited = stored.head.awaited == signal.name;
+        let is_awaited = stored.head.awaited.contains(&signal.name);
         stored.finish(batch);
         let mut index = Index::open(batch, at, place, options)?;
         index.keep_in_new_index(offset);

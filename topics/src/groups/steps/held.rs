@@ -88,13 +88,18 @@ impl<'a> Held<'a> {
         Ok(())
     }
 
-    /// Adds the time of a step or a wait to the history, if the group has one.
-    pub fn record(&self, batch: &mut Batch, at: ApplyContext, step: &Step) -> storage::Result<()> {
+    /// Adds the times of steps or waits to the history, if the group has one.
+    pub fn record(
+        &self,
+        batch: &mut Batch,
+        at: ApplyContext,
+        steps: &[Step],
+    ) -> storage::Result<()> {
         let Some(options) = self.options.as_ref().filter(|of| of.keeps_history()) else {
             return Ok(());
         };
         let mut index = Index::open(batch, at, self.place, options)?;
-        index.record_step(self.offset, step)?;
+        index.record_steps(self.offset, steps)?;
         index.finish().map(drop)
     }
 

@@ -12,3 +12,4 @@ pub mod commands;
 mod held;
 pub mod kept;
 pub mod stored;
+pub mod waits;

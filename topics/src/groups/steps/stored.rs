@@ -36,10 +36,10 @@ pub struct Head {
     /// The [`Step::number`] of the next record.
     #[prost(uint64, tag = "4")]
     pub next_number: u64,
-    /// Name of the signal that the message waits for, or empty. Entries before version 13 of apply
-    /// leave the name when the wait has ended.
-    #[prost(string, tag = "5")]
-    pub awaited: String,
+    /// Names of the signals that the message waits for. Entries before version 13 of apply have at
+    /// most one, and leave it when the wait has ended.
+    #[prost(string, repeated, tag = "5")]
+    pub awaited: Vec<String>,
     /// True if the message was cancelled before a reset. It ends when its group reaches it again.
     #[prost(bool, tag = "6")]
     pub is_cancelled: bool,
@@ -57,6 +57,12 @@ pub struct Tally {
 }
 
 impl Head {
+    /// Returns a number that no record has.
+    pub fn take_number(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
     /// Counts a record.
     pub fn count(&mut self, step: &Step) {
         self.next_number = self.next_number.max(step.number + 1);
@@ -183,7 +189,7 @@ pub fn key_of(head: &[u8], step: &Step) -> Vec<u8> {
     }
 }
 
-/// Returns all records of a message, in the order in which they were first stored.
+/// Returns all records of a message, in the order of their numbers.
 pub fn all(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Vec<Step>> {
     let head = head_key(place, offset);
     let mut steps: Vec<Step> = Vec::new();
@@ -305,7 +311,7 @@ mod tests {
             steps: Tally { count: 1, bytes: 2 },
             signals: Tally::default(),
             next_number: 4,
-            awaited: "s".to_owned(),
+            awaited: vec!["s".to_owned()],
         };
         let frozen = b"\x0a\x01u\x12\x04\x08\x01\x10\x02\x1a\x00\x20\x04\x2a\x01s";
         assert_eq!(head.encode_to_vec(), frozen);

@@ -51,6 +51,35 @@ pub struct Wait {
     /// Longest duration of the wait, in ms. A sleep must have one.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: Option<u64>,
+    /// Further waits. Only the one that ends first gets its result.
+    #[prost(message, repeated, tag = "5")]
+    pub others: Vec<Awaited>,
+}
+
+impl Wait {
+    /// Returns all waits of the command, in order.
+    pub fn all(&self) -> Vec<Awaited> {
+        let first = Awaited {
+            name: self.name.clone(),
+            signal: self.signal.clone(),
+            timeout_ms: self.timeout_ms,
+        };
+        [first].into_iter().chain(self.others.clone()).collect()
+    }
+}
+
+/// One of the waits of a [`Wait`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Awaited {
+    /// See [`Wait::name`].
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// See [`Wait::signal`].
+    #[prost(string, optional, tag = "3")]
+    pub signal: Option<String>,
+    /// See [`Wait::timeout_ms`].
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: Option<u64>,
 }
 
 /// Sends a signal to the oldest unfinished message of a key, or cancels all messages of the key. It
@@ -126,7 +155,18 @@ mod tests {
             name: "n".to_owned(),
             signal: Some("s".to_owned()),
             timeout_ms: Some(0),
+            others: Vec::new(),
         };
+        let several = CommandKind::Wait(Wait {
+            others: wait.all(),
+            ..wait.clone()
+        });
+        assert_eq!(several.apply_version(), 13);
+        let several = Command {
+            kind: Some(several),
+        }
+        .encode_to_vec();
+        assert!(several.ends_with(b"\x2a\x08\x12\x01n\x1a\x01s\x20\x00"));
         assert_eq!(
             bytes(CommandKind::Wait(wait)),
             b"\xe2\x01\x14\x0a\x0a\x08\x01\x12\x01g\x1a\x01l\x20\x00\x12\x01n\x1a\x01s\x20\x00"

@@ -87,6 +87,7 @@ impl Queue {
             name: name.to_owned(),
             signal: signal.map(str::to_owned),
             timeout_ms,
+            others: Vec::new(),
         };
         match self.checked(|batch, at| groups::wait(batch, at, &command))? {
             CommandResult::Step(step) => Ok(step),

@@ -16,7 +16,7 @@ pub mod recreate;
 pub use plan::{
     Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
     DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, Load, LoadedRows, Mark,
-    NextExpiry, Plan, Planner, ReadAhead, Spill, SpillSpace, StepInput, Transaction,
+    NextExpiry, Plan, Planner, ReadAhead, ShownJobs, Spill, SpillSpace, StepInput, Transaction,
     after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query,
     session_defaults, steps_min,
 };

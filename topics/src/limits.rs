@@ -68,6 +68,8 @@ pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
 pub const NOTIFY_PASSED_MAX: usize = 200;
 /// Same as [`NOTIFY_READ_MAX_BYTES`], for these messages.
 pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
+/// Number of a key's latest attempts among which SHOW JOBS finds failures. It omits older ones.
+pub const JOBS_ATTEMPTS_MAX: usize = 1_000;
 /// Time for which a lease lasts after its last message was cancelled.
 pub const CANCEL_GRACE_MS: u64 = 10_000;
 

@@ -103,6 +103,22 @@ impl<'r> Renderer<'r> {
         Ok(is_key.then_some(message.key))
     }
 
+    /// Returns the primary key that the row of a message had. It is empty without a row.
+    ///
+    /// # Errors
+    /// The errors of [`Renderer::payload`].
+    pub fn primary_key(&mut self, message: &Message<'_>) -> storage::Result<Vec<Value>> {
+        if message.table_id == NO_TABLE {
+            return Ok(Vec::new());
+        }
+        let row = self.row(message, main_image(message)?)?;
+        Ok(row
+            .definition
+            .key()
+            .map(|of| row.value(of).clone())
+            .collect())
+    }
+
     fn full(&mut self, message: &Message<'_>, out: &mut String) -> storage::Result<()> {
         let row = self.row(message, main_image(message)?)?;
         out.push('{');
@@ -123,16 +139,9 @@ impl<'r> Renderer<'r> {
     fn key_columns(&mut self, message: &Message<'_>, out: &mut String) -> storage::Result<()> {
         let row = self.row(message, main_image(message)?)?;
         out.push('{');
-        for id in &row.definition.primary_key {
-            if let Some(column) = row
-                .definition
-                .columns
-                .iter()
-                .find(|column| column.id == *id)
-            {
-                row.write_field(column, out);
-                out.push(',');
-            }
+        for column in row.definition.key() {
+            row.write_field(column, out);
+            out.push(',');
         }
         row.definition.write_table(out);
         out.push('}');
@@ -250,6 +259,12 @@ struct ColumnText {
 }
 
 impl Definition {
+    /// Returns the columns of the primary key.
+    fn key(&self) -> impl Iterator<Item = &ColumnText> {
+        let column = |id: &ColumnId| self.columns.iter().find(|column| column.id == *id);
+        self.primary_key.iter().filter_map(column)
+    }
+
     fn new(table: &Table) -> Result<Definition, row::MalformedRow> {
         let columns = table
             .columns

@@ -160,7 +160,12 @@ impl<'a> Sent<'a> {
         matches!(self.of_session(), Some(SessionStatement::Show(_)))
             || matches!(
                 self.statement(),
-                Select(_) | LeaderSelect(_) | AdvisoryLocks(_) | ShowSteps(_) | ShowCancelled(_)
+                Select(_)
+                    | LeaderSelect(_)
+                    | AdvisoryLocks(_)
+                    | ShowSteps(_)
+                    | ShowJobs(_)
+                    | ShowCancelled(_)
             )
             || matches!(
                 self.statement(),

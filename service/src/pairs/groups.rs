@@ -85,7 +85,7 @@ groups! {
     without_records {
         Select, AdvisoryLocks, Explain, ExplainWrite, ShowNamespaces, ShowTables, Describe, Use,
         ChangeOwner, NoEffect, Begin, Commit, Rollback, Chain, Savepoint, ReleaseSavepoint,
-        RollbackTo, Session, ShowSteps, ShowCancelled
+        RollbackTo, Session, ShowSteps, ShowJobs, ShowCancelled
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) async fn run(
         Direct::Consume(consume) => consume::run(cx, at, consume).await,
         Direct::Extend | Direct::Wait => Committer::new(cx).write(at).await,
         Direct::ShowCancelled(show) => Ok(steps::show_cancelled(cx, at, show).await?),
-        Direct::ShowSteps => {
+        Direct::Show => {
             // Ignore `Duet-Consistency: local`: a worker would repeat a step that it misses.
             cx.index = cx.fresh_from().await?.max(cx.index);
             cx.read(at).await

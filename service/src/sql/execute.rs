@@ -263,7 +263,7 @@ fn only_of_sessions(statement: &Statement) -> Option<String> {
         }
         Statement::Session(statement) => {
             let kind = match statement.kind() {
-                "SHOW" => "SHOW, except for SHOW NAMESPACES, TABLES, STEPS and CANCELLED,",
+                "SHOW" => "SHOW, except for SHOW NAMESPACES, TABLES, JOBS, STEPS and CANCELLED,",
                 "EXECUTE" => "EXECUTE, except for EXECUTE AS USER,",
                 kind => kind,
             };

@@ -193,6 +193,11 @@ impl StatementSession {
             let message = planner.shown_message(&state, message, &session, params)?;
             return step_rows::stored(&*state, statement, &message).map(Plan::nothing);
         }
+        if let Statement::ShowJobs(show) = statement {
+            sql::query::params::check_count(statement.highest_given(), params)?;
+            let shown = sql::ShownJobs::new(planner, &state, show, &session, params)?;
+            return step_rows::jobs(&*state, statement, shown).map(Plan::nothing);
+        }
         let answer = planner.read(state, statement, &session, params).await?;
         Ok(Plan::nothing(answer))
     }

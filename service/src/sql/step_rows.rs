@@ -1,9 +1,10 @@
-//! The rows of SHOW STEPS, WAIT, SHOW CANCELLED, SIGNAL and CANCEL.
+//! The rows of SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL and CANCEL.
 
 use sql::answer::step_columns;
-use sql::{Answer, Rows, Statement};
+use sql::{Answer, Rows, ShownJobs, Statement};
 use storage::Read;
 use topics::groups::Cancelled;
+use topics::render::{Definitions, Renderer};
 use types::command::LeasedMessage;
 use types::ids::LeaseTimeMs;
 use types::steps::Step;
@@ -24,6 +25,35 @@ pub(super) fn stored(
     let steps = topics::groups::steps(state, message)??;
     sql::work::step_over(steps.iter().map(|step| step.result.len()).sum())?;
     Ok(answer(statement, steps.into_iter().map(of_step).collect()))
+}
+
+/// Returns the result of SHOW JOBS.
+pub(super) fn jobs(
+    state: &dyn Read,
+    statement: &Statement,
+    mut shown: ShownJobs<'_>,
+) -> sql::Result<Answer> {
+    // The search may read thousands of messages.
+    sql::work::long()?;
+    let definitions = Definitions::default();
+    let (mut renderer, mut rows) = (Renderer::new(state, &definitions), Vec::new());
+    for job in topics::groups::jobs(state, &shown.cancel)?? {
+        let mut row_key = Value::Null;
+        if let Some(fetched) = job.message(state, shown.cancel.topic_id)? {
+            sql::work::step_over(fetched.raw().len())?;
+            let message = fetched.message()?;
+            let key = renderer.primary_key(&message)?;
+            row_key = shown.row_key(message.table_id, message.user, &key)?;
+        }
+        rows.push(vec![
+            Value::Text(job.group),
+            Value::Int(i32::try_from(job.partition).unwrap_or(i32::MAX)),
+            big_int(job.offset),
+            Value::Text(job.state.to_owned()),
+            row_key,
+        ]);
+    }
+    Ok(answer(statement, rows))
 }
 
 /// Returns the row of a step or a wait.

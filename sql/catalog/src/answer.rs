@@ -156,8 +156,8 @@ impl ResultColumn {
     }
 }
 
-/// Returns the columns of SHOW STEPS, WAIT, SHOW CANCELLED, SIGNAL or CANCEL, and `None` for other
-/// statements.
+/// Returns the columns of SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL or CANCEL, and `None`
+/// for other statements.
 pub fn step_columns(statement: &Statement) -> Option<Vec<ResultColumn>> {
     let columns: &[(&str, DataType)] = match statement {
         Statement::ShowSteps(_) | Statement::Wait(_) => &[
@@ -173,6 +173,13 @@ pub fn step_columns(statement: &Statement) -> Option<Vec<ResultColumn>> {
             ("offset", DataType::BigInt),
             ("position", DataType::BigInt),
             ("remaining_ms", DataType::BigInt),
+        ],
+        Statement::ShowJobs(_) => &[
+            ("group", DataType::Text),
+            ("partition_id", DataType::Int),
+            ("offset", DataType::BigInt),
+            ("state", DataType::Text),
+            ("row_key", DataType::Json),
         ],
         _ if statement.notifies() => &[("messages", DataType::BigInt)],
         _ => return None,

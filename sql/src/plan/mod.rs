@@ -56,6 +56,7 @@ pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
 pub use self::messages::cron::Firing;
 pub use self::messages::due_messages::{DueMessages, DueSearch};
+pub use self::messages::shown_jobs::ShownJobs;
 pub use self::messages::steps::CancelPoll;
 use self::messages::{groups, limits, publish, queues, redrive, routes, steps, topics};
 pub use self::rows::references::CheckedReferences;
@@ -236,6 +237,7 @@ impl Planner {
             | Statement::Use(_)
             | Statement::Consume(_)
             | Statement::ShowSteps(_)
+            | Statement::ShowJobs(_)
             | Statement::ShowCancelled(_)
             | Statement::ChangeOwner(_)
             | Statement::NoEffect(_)

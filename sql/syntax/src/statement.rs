@@ -203,6 +203,8 @@ pub enum Statement {
     Wait(Box<Wait>),
     /// SHOW CANCELLED.
     ShowCancelled(ShowCancelled),
+    /// SHOW JOBS, which has the clauses of CANCEL.
+    ShowJobs(Box<Notify>),
     /// SIGNAL or CANCEL.
     Notify(Box<Notify>),
     /// PUBLISH.

@@ -88,6 +88,7 @@ pub use idle::{expire, is_use_record_due, record_use, unused};
 pub use nack::nack;
 pub use queue::arrange::arrange;
 pub use queue::dead_letters::redrive;
+pub use queue::jobs::{Job, jobs};
 pub use queue::notify::{Cancelled, cancelled, notify, reached};
 pub use queue::options::options;
 pub use queue::pending::pending;

@@ -190,3 +190,45 @@ async fn signals_cancels_and_sleeps_end_long_polls_on_every_node() {
     let ended = woken(&root, &worker, &urls[0], &poll("0", 25), lock_out).await;
     ended.refused(401, "INVALID_CREDENTIALS");
 }
+
+#[tokio::test]
+async fn a_user_sees_the_states_of_their_jobs_and_only_visible_keys() {
+    let own = chat().await;
+    own.given(&["CREATE CONSUMER GROUP 'inner' ON {ns}.work WITH (ordered_by_key = true)"])
+        .await;
+    let (alice, agent, show) = (&own.alice, &own.agent, own.sql("SHOW JOBS {ns}.work KEY 7"));
+    let job = |state: &str| json!([["g", 0, "0", state, "{\"id\":1}"]]);
+    assert_eq!(alice.cells(&show).await, job("queued"));
+    let held = lease(agent, &own.ns).await;
+    assert_eq!(alice.cells(&show).await, job("running"));
+    agent
+        .ok(&format!("WAIT {held} NAME 'w' WITH (signal = 'go')"))
+        .await;
+    assert_eq!(alice.cells(&show).await, job("waiting"));
+    alice.ok(&own.sql("SIGNAL {ns}.work KEY 7 NAME 'go'")).await;
+    let held = lease(agent, &own.ns).await;
+    agent
+        .ok(&format!(
+            "NACK {held} WITH (reject = true, error = 'secret')"
+        ))
+        .await;
+    assert_eq!(alice.cells(&show).await, job("failed"));
+    assert_eq!(own.bob.cells(&show).await, json!([]));
+    let for_alice = format!("{show} FOR USER {}", alice.name);
+    own.bob.refused(&for_alice, 403, DENIED).await;
+    assert_eq!(agent.rows(&for_alice).await.len(), 2);
+
+    own.given(&[
+        "REDRIVE {ns}.dead",
+        "ALTER TABLE {ns}.asked ENABLE ROW LEVEL SECURITY",
+    ])
+    .await;
+    assert_eq!(
+        alice.cells(&show).await,
+        json!([["g", 0, "0", "queued", null]])
+    );
+    agent
+        .ok(&format!("ACK {}", lease(agent, &own.ns).await))
+        .await;
+    assert_eq!(alice.cells(&show).await, json!([]));
+}

@@ -147,6 +147,7 @@ const KEYWORDS: &[&str] = &[
     "SHOW CANCELLED",
     "SHOW NAMESPACES",
     "SHOW STEPS",
+    "SHOW JOBS",
     "SHOW TABLES",
     "SIGNAL",
     "STEP",

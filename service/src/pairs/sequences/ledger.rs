@@ -154,6 +154,12 @@ impl Ledger {
             pending(&*commit.before, notify.topic_id),
             pending(&*commit.after, notify.topic_id),
         );
+        let cancel = Notify {
+            signal: None,
+            user: Some(notify.user.clone().unwrap_or_default()),
+            ..notify.clone()
+        };
+        let shown = groups::jobs(&*commit.before, &cancel).unwrap();
         // For each group, true if the signal has reached a job that waits for it, or need not.
         let mut is_received: BTreeMap<&str, bool> = BTreeMap::new();
         for (id, message) in &before {
@@ -167,6 +173,15 @@ impl Ledger {
                 || storage::purges::is_unfinished(&*commit.before, &notify.sender).unwrap()
             {
                 continue;
+            }
+            let is_this = |of: &groups::Job| {
+                (&of.group, of.partition, of.offset) == (&id.1, id.2, id.3) && of.state != "failed"
+            };
+            if shown.as_ref().is_ok_and(|all| !all.iter().any(is_this)) {
+                return Err(format!(
+                    "SHOW JOBS misses offset {} of group {}",
+                    id.3, id.1
+                ));
             }
             let job = self.jobs.entry(id.clone()).or_default();
             match &notify.signal {

@@ -13,5 +13,6 @@ pub(super) mod queues;
 pub(super) mod redrive;
 pub(super) mod routes;
 pub(super) mod schedules;
+pub(super) mod shown_jobs;
 pub(super) mod steps;
 pub(super) mod topics;

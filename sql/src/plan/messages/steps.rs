@@ -134,29 +134,39 @@ fn awaited(context: &Context<'_>, wait: &statement::Awaited) -> Result<Awaited> 
 
 /// Plans SIGNAL or CANCEL. In EXECUTE AS USER, it has the rights of the target user.
 pub(in crate::plan) fn notify(context: &Context<'_>, notify: &statement::Notify) -> Result<Plan> {
+    let (topic, command) = notification(context, notify, notify.kind())?;
+    let mut draft = Draft::default();
+    draft.expect(still_exists(&topic));
+    draft.command(CommandKind::Notify(command));
+    Ok(draft.into_plan(Answer::done(""))?)
+}
+
+/// Checks and evaluates the clauses of SIGNAL, CANCEL or SHOW JOBS.
+pub(super) fn notification(
+    context: &Context<'_>,
+    notify: &statement::Notify,
+    kind: &str,
+) -> Result<(Found<Topic>, Notify)> {
     let sender = context.session.effective_user;
     let needs_user_signals = role_of_sender(context)? == Role::User;
-    let topic = notified_topic(context, notify, needs_user_signals)?;
+    let topic = notified_topic(context, notify, kind, needs_user_signals)?;
     purging::refuse(context, sender)?;
     let mut user = optional(context, notify.user.as_ref(), "user name")?;
     if let Some(user) = &user {
         check_new("user name", user)?;
     }
     if needs_user_signals && user.get_or_insert_with(|| sender.to_owned()) != sender {
-        let kind = notify.kind();
         let message = format!("permission denied: {kind} for another user requires role service");
         return Err(Error::new(ErrorCode::PermissionDenied, message).into());
     }
     let key = to_text(&context.given_value(&notify.key)?);
     if key.is_empty() {
-        let message = format!("the KEY of {} cannot be NULL or empty", notify.kind());
+        let message = format!("the KEY of {kind} cannot be NULL or empty");
         return Err(invalid(message).into());
     }
     check_message_key(&key)?;
     let signal = notify.signal.as_ref().map(|of| signal(context, of));
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
-    draft.command(CommandKind::Notify(Notify {
+    let command = Notify {
         topic_id: topic.record.id,
         partitions: topic.record.partitions,
         key,
@@ -164,8 +174,8 @@ pub(in crate::plan) fn notify(context: &Context<'_>, notify: &statement::Notify)
         sender: sender.to_owned(),
         needs_user_signals,
         signal: signal.transpose()?,
-    }));
-    Ok(draft.into_plan(Answer::done(""))?)
+    };
+    Ok((topic, command))
 }
 
 fn signal(context: &Context<'_>, signal: &statement::Signal) -> types::Result<Signal> {
@@ -192,10 +202,11 @@ fn role_of_sender(context: &Context<'_>) -> Result<Role> {
 fn notified_topic(
     context: &Context<'_>,
     notify: &statement::Notify,
+    kind: &str,
     is_user: bool,
 ) -> Result<Found<Topic>> {
     let no_group = || {
-        let (kind, topic) = (notify.kind(), &notify.topic);
+        let topic = &notify.topic;
         let needs = format!("{kind} requires a consumer group of topic \"{topic}\" with");
         Failure::from(match is_user {
             true => Error::new(

@@ -1,4 +1,4 @@
-//! Parses STEP, SHOW STEPS, WAIT, SHOW CANCELLED, SIGNAL and CANCEL.
+//! Parses STEP, SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL and CANCEL.
 
 use sqlparser::tokenizer::Token;
 use types::Result;
@@ -64,16 +64,21 @@ fn awaited(tokens: &mut Tokens<'_>) -> Result<Awaited> {
     Ok(wait)
 }
 
-/// Returns true if STEPS or CANCELLED is next, and a name follows. Without one, the word is the
-/// name of a setting, or its first part.
+/// Returns true if STEPS, CANCELLED or JOBS is next, and a name follows. Without one, the word is
+/// the name of a setting, or its first part.
 pub(super) fn at_show(tokens: &Tokens<'_>) -> bool {
-    (tokens.peek_words(&["STEPS"]) || tokens.peek_words(&["CANCELLED"]))
+    ["STEPS", "CANCELLED", "JOBS"]
+        .iter()
+        .any(|word| tokens.peek_words(&[word]))
         && matches!(tokens.rest().nth(1), Some(Token::Word(_)))
 }
 
 pub(super) fn show(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if tokens.take_words(&["STEPS"]) {
         return leased_message(tokens).map(Statement::ShowSteps);
+    }
+    if tokens.take_words(&["JOBS"]) {
+        return clauses(tokens, false).map(Statement::ShowJobs);
     }
     tokens.expect_words(&["CANCELLED"])?;
     let (topic, group) = topic_and_group(tokens)?;
@@ -91,6 +96,10 @@ pub(super) fn show(tokens: &mut Tokens<'_>) -> Result<Statement> {
 
 /// Parses the part of SIGNAL or CANCEL after its first word.
 pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Statement> {
+    clauses(tokens, is_signal).map(Statement::Notify)
+}
+
+fn clauses(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Box<Notify>> {
     let topic = tokens.qualified_name("a topic")?;
     tokens.expect_words(&["KEY"])?;
     let key = given_value(tokens)?;
@@ -100,12 +109,12 @@ pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Stateme
         true => Some(super::users::user_name(tokens)?),
         false => None,
     };
-    Ok(Statement::Notify(Box::new(Notify {
+    Ok(Box::new(Notify {
         topic,
         key,
         signal,
         user,
-    })))
+    }))
 }
 
 fn signal(tokens: &mut Tokens<'_>) -> Result<Signal> {
@@ -148,6 +157,11 @@ mod tests {
                 "SIGNAL t KEY $1 NAME $2 VALUE $3 FOR USER $4",
                 "SIGNAL",
                 vec![Text, Text, Json, Text],
+            ),
+            (
+                "SHOW JOBS t KEY $1 FOR USER $2",
+                "SHOW JOBS",
+                vec![Text, Text],
             ),
             ("CANCEL t KEY $1 FOR USER $2", "CANCEL", vec![Text, Text]),
             (

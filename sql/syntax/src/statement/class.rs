@@ -30,8 +30,8 @@ pub enum Direct<'a> {
     Extend,
     /// WAIT.
     Wait,
-    /// SHOW STEPS.
-    ShowSteps,
+    /// SHOW STEPS or SHOW JOBS.
+    Show,
     /// SHOW CANCELLED.
     ShowCancelled(&'a ShowCancelled),
 }
@@ -71,7 +71,7 @@ impl Statement {
             Consume(consume) => Class::Direct(Direct::Consume(consume)),
             Extend(_) => Class::Direct(Direct::Extend),
             Wait(_) => Class::Direct(Direct::Wait),
-            ShowSteps(_) => Class::Direct(Direct::ShowSteps),
+            ShowSteps(_) | ShowJobs(_) => Class::Direct(Direct::Show),
             ShowCancelled(show) => Class::Direct(Direct::ShowCancelled(show)),
             Begin(modes) => Class::Control(Control::Begin(modes)),
             Commit => Class::Control(Control::Commit),
@@ -104,7 +104,7 @@ impl Statement {
         match self.class() {
             Class::Read
             | Class::Use(_)
-            | Class::Direct(Direct::ShowSteps | Direct::ShowCancelled(_)) => true,
+            | Class::Direct(Direct::Show | Direct::ShowCancelled(_)) => true,
             Class::Direct(Direct::Consume(consume)) => consume.group.is_none(),
             Class::Direct(Direct::Extend | Direct::Wait)
             | Class::Write
@@ -114,7 +114,7 @@ impl Statement {
         }
     }
 
-    /// Returns true for WAIT, SHOW STEPS and SHOW CANCELLED, which are never part of a transaction.
+    /// Returns true for WAIT and the SHOWs about jobs, which are never part of a transaction.
     pub fn runs_alone(&self) -> bool {
         self.bypasses_transaction() && !matches!(self, Statement::Consume(_) | Statement::Extend(_))
     }

@@ -267,7 +267,7 @@ impl Statement {
                 optional(show.after.as_ref(), NUMBER),
                 optional(show.timeout_seconds.as_ref(), NUMBER),
             ],
-            Statement::Notify(notify) => {
+            Statement::Notify(notify) | Statement::ShowJobs(notify) => {
                 let signal = notify.signal.as_ref();
                 vec![
                     notify.key.param(TEXT),

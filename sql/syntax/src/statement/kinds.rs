@@ -108,6 +108,7 @@ impl Statement {
             Statement::Fence(_) => "FENCE",
             Statement::StoreStep(_) => "STEP",
             Statement::ShowSteps(_) => "SHOW STEPS",
+            Statement::ShowJobs(_) => "SHOW JOBS",
             Statement::Wait(_) => "WAIT",
             Statement::ShowCancelled(_) => "SHOW CANCELLED",
             Statement::Notify(notify) => notify.kind(),
@@ -153,6 +154,7 @@ impl Statement {
             | Statement::ShowTables { .. }
             | Statement::Describe(_)
             | Statement::ShowSteps(_)
+            | Statement::ShowJobs(_)
             | Statement::Wait(_)
             | Statement::ShowCancelled(_)
             | Statement::Notify(_)

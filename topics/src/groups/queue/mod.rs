@@ -34,6 +34,7 @@ pub mod dead_letters;
 pub mod due;
 mod failures;
 pub mod index;
+pub mod jobs;
 mod lists;
 pub mod notify;
 pub mod options;

@@ -108,7 +108,7 @@ fn run(
 /// The search for the messages of a command in one group.
 pub(super) struct Search {
     pub group: String,
-    options: GroupOptions,
+    pub options: GroupOptions,
     pub found: Vec<Found>,
     /// Number of the messages that were read.
     messages: usize,

@@ -64,6 +64,15 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
         value.len() == size_of::<u32>()
     } else if key == meta::json_as_json() {
         matches!(versioned(value)?.1, b"on" | b"off")
+    } else if key == meta::user_statements() {
+        matches!(versioned(value)?.1, b"any" | b"log" | b"listed")
+    } else if key.starts_with(&meta::allowed_statement("")) {
+        let entry: serde_json::Value = serde_json::from_slice(json()?).unwrap_or_default();
+        entry["name"]
+            .as_str()
+            .is_some_and(|of| key == meta::allowed_statement(of))
+            && entry["text"].is_string()
+            && read.get(&meta::user_statements())?.is_some()
     } else if key == meta::idempotency_swept() {
         Kind::of(value) == Some(Kind::IdempotencyAge)
     } else if [meta::default_isolation, meta::repaired, meta::time_zones]

@@ -22,7 +22,7 @@ use super::handler::{CallContext, Calls, Handler, OpensStream};
 use super::operation::ServedBy;
 use super::operations;
 use super::services::Services;
-use super::sql::Sql;
+use super::sql::{Append, Sql};
 use super::topics::LeaseReturn;
 use crate::delivery::OnUndelivered;
 use crate::forward::{ForwardError, Forwarder};
@@ -171,10 +171,11 @@ impl Dispatcher {
         Box::pin(async move {
             // The rights to check depend on the operation, so take it from the type of the request,
             // and ignore the one in `call`.
-            let call = Call {
+            let mut call = Call {
                 operation: R::OPERATION,
                 ..call
             };
+            self.limit_deadline(&mut call)?;
             let context = CallContext::check(&call, &self.accounts, self).await?;
             let topics = request.topics();
             context.check_topics(topics).await?;
@@ -200,8 +201,17 @@ impl Dispatcher {
         self.run(call).await
     }
 
+    /// Shortens the deadline of a call with statements that the allow list binds.
+    fn limit_deadline(&self, call: &mut Call) -> Result<(), Error> {
+        match [Sql::OPERATION, Append::OPERATION].contains(&call.operation) {
+            true => self.sql().limit_deadline(call),
+            false => Ok(()),
+        }
+    }
+
     /// Serves the call on the node that its operation requires.
     async fn place(&self, call: &mut Call) -> Result<Reply, Error> {
+        self.limit_deadline(call)?;
         match call.operation.served_by {
             ServedBy::Leader | ServedBy::Any if !call.forwarded => {
                 self.here_or_at_leader(call).await

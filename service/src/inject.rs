@@ -186,20 +186,31 @@ impl SystemFacts for ClusterFacts {
     }
 
     fn activity(&self, scope: &ActivityScope) -> types::Result<Vec<ActivityRow>> {
-        let (scope, cancel) = (scope.clone(), None);
-        let asked = self
-            .inspector
-            .ask(Inspection { scope, cancel }, self.silent_members());
-        Ok(asked?.rows)
+        let question = Inspection {
+            scope: scope.clone(),
+            cancel: None,
+            unlisted: false,
+        };
+        Ok(self.inspector.ask(question, self.silent_members())?.rows)
+    }
+
+    fn unlisted_statements(&self) -> types::Result<BTreeSet<sql::allow_list::UnlistedStatement>> {
+        let question = Inspection {
+            scope: ActivityScope::All,
+            cancel: None,
+            unlisted: true,
+        };
+        Ok(self.inspector.ask(question, BTreeSet::new())?.unlisted)
     }
 
     fn cancel(&self, pid: i32, scope: &ActivityScope) -> types::Result<bool> {
-        let (scope, cancel) = (scope.clone(), Some(pid));
+        let question = Inspection {
+            scope: scope.clone(),
+            cancel: Some(pid),
+            unlisted: false,
+        };
         // Ask all members, because one that was silent a moment ago may run the statement.
-        let asked = self
-            .inspector
-            .ask(Inspection { scope, cancel }, BTreeSet::new());
-        Ok(asked?.is_cancelled)
+        Ok(self.inspector.ask(question, BTreeSet::new())?.is_cancelled)
     }
 
     fn cluster(&self) -> Vec<ClusterRow> {

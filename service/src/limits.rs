@@ -366,3 +366,17 @@ pub const ACTIVITY_ROWS_MAX: usize = 500;
 pub const ACTIVITY_WAIT_MS: u64 = 2_000;
 /// Queries that wait to ask the members for their activity. Beyond: 503 `OVERLOADED`.
 pub const ACTIVITY_QUESTIONS_MAX: usize = 64;
+
+/// Maximum number of statements in a request that the allow list binds. Beyond: 403.
+pub const LISTED_STATEMENTS_MAX: usize = 100;
+/// Maximum size of the parameters of such a request. Beyond: 403.
+pub const LISTED_PARAMS_MAX_BYTES: usize = 1 << 20;
+/// Maximum size of its SQL text. Beyond: 403.
+pub const LISTED_SQL_MAX_BYTES: usize = 256 << 10;
+/// Its longest deadline. A longer one is shortened.
+pub const LISTED_DEADLINE_MAX_MS: u64 = 10_000;
+/// Maximum size of the unlisted statements that a node collects. Beyond: it forgets those that were
+/// not sent for the longest time.
+pub const UNLISTED_MAX_BYTES: usize = 1 << 20;
+/// Same as [`UNLISTED_MAX_BYTES`], for their number.
+pub const UNLISTED_MAX: usize = 1_000;

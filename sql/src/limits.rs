@@ -157,3 +157,6 @@ pub const SCHEDULE_CATCH_UP_MS: u64 = 60_000;
 /// Maximum number of signals and cancels of the role user in one transaction, because each can make
 /// apply pass that many messages. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const TRANSACTION_USER_NOTIFIES_MAX: usize = 10;
+
+/// Maximum number of the entries of the allow list. Beyond: 400 `INVALID_INPUT`.
+pub const ALLOWED_STATEMENTS_MAX: usize = 1_000;

@@ -126,11 +126,13 @@ impl Session {
     async fn parsed<'a>(&self, text: &'a str) -> Result<Sent<'a>> {
         let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
         let edge = self.client.admission.opened(deadline).await?;
-        let parsed = edge
-            .dispatcher
-            .sql()
-            .parse(text, &self.client.caller.user, deadline);
-        Sent::new(text, parsed.await?)
+        let (sql, user) = (edge.dispatcher.sql(), &self.client.caller.user);
+        sql.admit_text(text, false, user, deadline).await?;
+        let sent = Sent::new(text, sql.parse(text, user, deadline).await?)?;
+        if !matches!(sent.action, Action::Service) {
+            sql.admit_text(text, true, user, deadline).await?;
+        }
+        Ok(sent)
     }
 
     /// Parses and runs one statement, whose columns are not described to the client.
@@ -380,6 +382,10 @@ impl Session {
     /// # Errors
     /// INVALID_SQL if a statement follows COPY FROM, because the client's data follows the message.
     pub async fn parts(&self, statements: &[&str]) -> PgWireResult<Vec<Part>> {
+        if let Some(edge) = self.client.admission.node() {
+            let (sql, user) = (edge.dispatcher.sql(), &self.client.caller.user);
+            sql.admit_count(user, statements.len()).map_err(of)?;
+        }
         let mut parts = Vec::new();
         for text in statements.iter().filter(|_| statements.len() > 1) {
             let sent = self.parsed(text).await.ok();

@@ -56,10 +56,21 @@ impl Summary {
     }
 }
 
+fn is_setting(key: &[u8]) -> bool {
+    [
+        meta::default_isolation(),
+        meta::json_as_json(),
+        meta::user_statements(),
+        meta::allowed_statement(""),
+    ]
+    .iter()
+    .any(|setting| key.starts_with(setting))
+}
+
 fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>, Vec<u8>)> {
     use Kind::*;
     let value = match kind {
-        Meta if key != meta::default_isolation() && key != meta::json_as_json() => return None,
+        Meta if !is_setting(&key) => return None,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
         | Row | Index | UniqueIndex | RowTime | MessageLimit | Cron | CronTime | Queue

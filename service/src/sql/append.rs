@@ -13,10 +13,12 @@ use types::command::{Command, CommandKind, Fence};
 use types::limits::{
     COLUMNS_MAX, PARAMS_MAX, RELAYED_TRANSACTION_MAX_BYTES, RESULT_MAX_BYTES, SQL_BODY_MAX_BYTES,
 };
+use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
 use wire::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, FailedWrite};
 
+use super::allow_list::{Applicant, Names, Stage, check_limit};
 use super::evaluate::Evaluation;
 use super::planning::{RequestState, StatementSession};
 use super::values::bound::JsonArray;
@@ -25,7 +27,7 @@ use super::{BoundStatement, SqlService};
 use crate::call::{Call, Reply};
 use crate::consensus::{View, too_late};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::limits::{APPEND_ROWS_MAX, APPEND_WRITES_MAX};
+use crate::limits::{APPEND_ROWS_MAX, APPEND_WRITES_MAX, LISTED_PARAMS_MAX_BYTES};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Maximum number of rows in one INSERT. It limits the number of texts in the cache of statements.
@@ -224,6 +226,7 @@ impl<'a> Appending<'a> {
         let statements = match self.inserts.get(&shape) {
             Some(known) => Arc::clone(known),
             None => {
+                self.admit(insert_text((table, columns, 1, write.user.is_some())))?;
                 let parsed = self.parse(&insert_text(shape)).await?;
                 self.inserts.insert(shape, Arc::clone(&parsed));
                 parsed
@@ -241,6 +244,25 @@ impl<'a> Appending<'a> {
             }
         }
         self.evaluate(&statements, &params, rows.len()).await
+    }
+
+    /// Checks the INSERT of one row against the allow list.
+    fn admit(&self, text: String) -> Result<()> {
+        if self.session.user.role > Role::User {
+            return Ok(());
+        }
+        let applicant = Applicant::new(Arc::new(BoundStatement::of_text(text)), Stage::Bound);
+        let names = self
+            .service
+            .planning
+            .allow_list
+            .check(&*self.view.state, &applicant);
+        match self.service.checked(names)? {
+            Names::Chosen => Ok(()),
+            Names::Listed | Names::Qualified => {
+                check_limit(self.call.size(), LISTED_PARAMS_MAX_BYTES, "bytes")
+            }
+        }
     }
 
     async fn parse(&self, text: &str) -> Result<Parsed> {

@@ -11,7 +11,9 @@ use types::Result;
 use types::limits::STATEMENT_INLINE_STEPS;
 use types::value::DataType;
 
+use super::allow_list::Stage;
 use super::planning::{RequestState, StatementSession};
+use super::values::bound::BoundStatement;
 use super::{SqlService, catch_panic, consume, invalid};
 use crate::call::{Call, Reply};
 use crate::consensus::View;
@@ -138,6 +140,13 @@ impl SqlService {
         request: &DescribeRequest,
         call: &Call,
     ) -> Result<Reply<Described>> {
+        let bound = Arc::new(BoundStatement {
+            namespace: request.namespace.clone(),
+            ..BoundStatement::of_text(request.sql.clone())
+        });
+        let applicant = self
+            .admit(bound, Stage::Described, &call.caller()?.user, call.deadline)
+            .await?;
         let statements = self
             .parse(&request.sql, &call.caller()?.user, call.deadline)
             .await?;
@@ -151,6 +160,7 @@ impl SqlService {
             [_] => {
                 let state = RequestState {
                     namespace: request.namespace.clone(),
+                    applicant: Some(applicant),
                     ..RequestState::default()
                 };
                 let session = self.planning.session(accounts, call, &state)?;

@@ -5,12 +5,14 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use sql::allow_list::not_listed;
 use sql::names::QualifiedName;
 use sql::{Parsed, Statement, Uploads};
 use types::limits::{NAME_MAX_BYTES, RESULT_MAX_BYTES};
 use types::{ErrorCode, Result, SqlState};
 use wire::sql::{SqlRequest, SqlResponse};
 
+use super::allow_list::Stage;
 use super::context::RequestContext;
 use super::planning::RequestState;
 use super::values::params;
@@ -44,8 +46,18 @@ impl Handler for Sql {
         request: Arc<BoundStatement>,
         context: CallContext<'_>,
     ) -> HandlerResult<SqlResponse> {
+        let stage = match context.call.session.transaction {
+            Some(_) => Stage::InTransaction,
+            None => Stage::Bound,
+        };
+        let (user, deadline) = (&context.call.caller()?.user, context.call.deadline);
+        let applicant = service
+            .admit(Arc::clone(&request), stage, user, deadline)
+            .await?;
+        let is_elsewhere = applicant.needs_qualified_names();
         let state = RequestState {
-            namespace: request.namespace.clone(),
+            namespace: request.namespace.clone().filter(|_| !is_elsewhere),
+            applicant: Some(applicant),
             uploads: service.uploads(context.call)?.map(Arc::new),
             ..RequestState::default()
         };
@@ -55,7 +67,17 @@ impl Handler for Sql {
         if let Some(in_session) = in_session {
             in_session.finish(&done);
         }
-        done
+        match done {
+            Err(CallFailure::Error(error))
+                if is_elsewhere && error.state == SqlState::UndefinedSchema =>
+            {
+                let mut refusal = not_listed("this statement is listed for another namespace");
+                refusal.details.statement = error.details.statement;
+                refusal.maybe_applied = error.maybe_applied;
+                Err(refusal.into())
+            }
+            done => done,
+        }
     }
 }
 

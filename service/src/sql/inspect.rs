@@ -1,4 +1,4 @@
-//! Asks all members for their activity, or to cancel a statement.
+//! Asks all members for their activity or their unlisted statements, or to cancel a statement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use raft::Raft;
 use serde::{Deserialize, Serialize};
+use sql::allow_list::UnlistedStatement;
 use sql::query::{ActivityRow, ActivityScope};
 use tokio::sync::mpsc;
 use types::ids::NodeId;
@@ -32,6 +33,9 @@ pub struct Inspection {
     pub scope: ActivityScope,
     /// The process id to cancel, or none for a list.
     pub cancel: Option<i32>,
+    /// True to list the statements that the allow list lacks, instead of the activity.
+    #[serde(default)]
+    pub unlisted: bool,
 }
 
 /// The response of [`Inspect`].
@@ -41,6 +45,9 @@ pub struct Inspected {
     pub rows: Vec<ActivityRow>,
     /// True if the process id was found.
     pub is_cancelled: bool,
+    /// The statements that the allow list lacks.
+    #[serde(default)]
+    pub unlisted: BTreeSet<UnlistedStatement>,
 }
 
 impl Handler for Inspect {
@@ -60,8 +67,12 @@ impl Handler for Inspect {
 
     async fn run(
         service: &SqlService,
-        Json(Inspection { scope, cancel }): Json<Inspection>,
-        _: CallContext<'_>,
+        Json(Inspection {
+            scope,
+            cancel,
+            unlisted,
+        }): Json<Inspection>,
+        context: CallContext<'_>,
     ) -> HandlerResult<Inspected> {
         let raft = service.consensus.raft();
         service.open.forget_before(raft.leadership().term);
@@ -70,6 +81,14 @@ impl Handler for Inspect {
             Some(pid) => {
                 inspected.is_cancelled =
                     service.activity.cancel(pid, &scope) || service.open.end_idle(pid, &scope);
+            }
+            None if unlisted => {
+                let view = service
+                    .consensus
+                    .linearizable_view(context.call.deadline)
+                    .await?;
+                let found = service.planning.allow_list.unlisted(&*view.state);
+                inspected.unlisted = service.checked(found)?;
             }
             None => {
                 inspected.rows = service.activity.rows(&scope);
@@ -159,6 +178,7 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
             && let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body.json())
         {
             all.rows.extend(one.rows);
+            all.unlisted.extend(one.unlisted);
             all.is_cancelled = one.is_cancelled;
         }
     }

@@ -14,6 +14,7 @@
 
 mod activity;
 mod advisory;
+mod allow_list;
 mod append;
 mod batch;
 mod consume;
@@ -25,6 +26,7 @@ mod execute;
 mod hold_temporary;
 mod inspect;
 mod json_arrays;
+mod listed;
 mod lock_outs;
 mod locks;
 mod open;

@@ -18,9 +18,10 @@ use types::Result;
 use types::command::Command;
 use types::file::{FileId, FileRecord};
 use types::ids::WallTimeUs;
-use types::schema::{Namespace, User};
+use types::schema::{Namespace, Role, User};
 use types::trace::TraceParent;
 
+use super::allow_list::{AllowList, Applicant, Names};
 use super::step_rows;
 use super::temporary::TemporarySessions;
 use crate::access::Accounts;
@@ -41,11 +42,14 @@ pub struct RequestState {
     pub sequences: Arc<SequenceSession>,
     /// The files that the request contains. `None` if there are none.
     pub uploads: Option<Arc<Uploads>>,
+    /// The statements that the allow list must admit. `None` if the client has sent no SQL.
+    pub applicant: Option<Arc<Applicant>>,
 }
 
 /// Gives the statements of clients access to the planner. Clones are cheap.
 #[derive(Clone)]
 pub struct Planning {
+    pub(super) allow_list: Arc<AllowList>,
     planner: Arc<Planner>,
     accounts: Accounts,
     consensus: Consensus,
@@ -65,6 +69,7 @@ impl Planning {
     ) -> Planning {
         let temporary = TemporarySessions::new(consensus.clone(), catalog, Arc::clone(&planner));
         Planning {
+            allow_list: Arc::default(),
             planner,
             accounts,
             relay: Relay::new(consensus.clone()),
@@ -106,13 +111,29 @@ impl Planning {
         request: &RequestState,
     ) -> Result<StatementSession> {
         let caller = call.caller()?;
+        let user = self.accounts.account(&*view.state, caller)??;
+        let (mut namespace, mut schemas) = (request.namespace.as_ref(), &call.session.schemas[..]);
+        if let Some(applicant) = request
+            .applicant
+            .as_ref()
+            .filter(|_| user.role == Role::User)
+        {
+            let names = self
+                .consensus
+                .planned(self.allow_list.check(&*view.state, applicant))?;
+            if names != Names::Chosen {
+                let is_listed =
+                    names == Names::Listed && request.namespace == applicant.request.namespace;
+                (namespace, schemas) = (namespace.filter(|_| is_listed), &[]);
+            }
+        }
         Ok(StatementSession {
-            user: self.accounts.account(&*view.state, caller)??,
+            user,
             temporary: self.temporary.of_call(view, call)?,
             planner: Arc::clone(&self.planner),
             relay: self.relay.clone(),
             metrics: Arc::clone(&self.metrics),
-            namespace: request.namespace.clone(),
+            namespace: namespace.cloned(),
             now: self.consensus.raft().now().wall_time,
             sequences: Arc::clone(&request.sequences),
             locking: None,
@@ -126,7 +147,7 @@ impl Planning {
             claims: caller.claims.clone(),
             time_zone: call.session.zone()?,
             backend_pid: call.session.backend_pid,
-            search_path: without_duplicates(&call.session.schemas),
+            search_path: without_duplicates(schemas),
             settings: Arc::clone(&call.session.settings),
         })
     }

@@ -18,6 +18,7 @@ use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
 use wire::sql::{RowFormat, SqlRequest};
 
+use super::allow_list::Stage;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
@@ -88,9 +89,6 @@ impl SqlService {
         let rows_timeout = call.deadline.saturating_duration_since(Instant::now());
         let request: SqlRequest = call.json()?;
         let text = request.sql.ok_or_else(missing_sql)?;
-        let statements = self.parse(&text, &call.caller()?.user, call.deadline).await;
-        let statements = statements?;
-        streamable(call, &statements)?;
         let given = request.params.as_deref().unwrap_or_default();
         let mut params = params::read(given, &request.param_types)?;
         let arrays = Vec::from_iter(JsonArray::all(
@@ -99,12 +97,25 @@ impl SqlService {
             &request.param_types,
             &request.json_params,
         ));
+        let bound = Arc::new(BoundStatement {
+            params: params.clone(),
+            arrays: arrays.clone(),
+            namespace: request.namespace_id.clone(),
+            ..BoundStatement::of_text(text.clone())
+        });
+        let applicant = self
+            .admit(bound, Stage::Bound, &call.caller()?.user, call.deadline)
+            .await?;
+        let statements = self.parse(&text, &call.caller()?.user, call.deadline).await;
+        let statements = statements?;
+        streamable(call, &statements)?;
         let text = Arc::new(BoundStatement::of_text(text));
         let now = self.consensus.raft().now().wall_time;
         let listed = self.activity.begin(call, &text, &statements, now)?;
         let view = self.consensus.view_for(call).await?;
         let state = RequestState {
             namespace: request.namespace_id,
+            applicant: Some(applicant),
             ..RequestState::default()
         };
         let session = self.planning.session(&view, call, &state)?;

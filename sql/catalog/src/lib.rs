@@ -3,6 +3,7 @@
 //!
 //! This crate does not evaluate SQL, and does not know DataFusion.
 
+pub mod allow_list;
 pub mod answer;
 pub mod audit;
 pub mod catalog;

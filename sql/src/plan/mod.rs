@@ -10,6 +10,7 @@
 //! families. `sql/WRITES.md` lists the folders.
 
 mod accounts;
+mod allow_list;
 mod context;
 mod describe;
 mod do_block;
@@ -218,6 +219,7 @@ impl Planner {
             Statement::Extend(extend) => groups::extend(context, extend),
             Statement::Fence(fence) => groups::fence(context, fence),
             Statement::StoreStep(step) => steps::step(context, step),
+            Statement::ChangeAllowList(change) => allow_list::change(context, change),
             Statement::Wait(wait) => steps::wait(context, wait),
             Statement::Notify(notify) => steps::notify(context, notify),
             Statement::Publish(publish) => publish::plan_as(context, publish, "").await,

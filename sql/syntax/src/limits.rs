@@ -29,3 +29,8 @@ pub const GROUP_OPTION_MAX: u64 = 1_000_000_000;
 pub const HISTORY_MAX_SECONDS: u64 = 366 * 24 * 3_600;
 /// Largest value of `history_max_bytes`. Beyond: 400 `INVALID_INPUT`.
 pub const HISTORY_MAX_BYTES: u64 = 16 * 1_024 * MIB as u64;
+
+/// Maximum length of an entry of the allow list. Beyond: 400 `INVALID_SQL`.
+pub const ALLOWED_STATEMENT_MAX_BYTES: usize = 16 * 1024;
+/// Maximum number of values that `IN ($n)` of such an entry matches. Beyond: it does not match.
+pub const ALLOWED_VALUES_MAX: usize = 1_000;

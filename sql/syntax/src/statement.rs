@@ -1,6 +1,7 @@
 //! Parsed statements. The names in them have not been looked up yet.
 
 mod advisory;
+mod allow_list;
 mod class;
 mod comments;
 mod composite_types;
@@ -35,6 +36,7 @@ use types::message_limit::MessageLimit;
 use types::schema::{PayloadMode, Role, RowOp};
 
 pub use self::advisory::*;
+pub use self::allow_list::*;
 pub use self::class::{Class, Control, Direct};
 pub use self::comments::*;
 pub use self::composite_types::*;
@@ -195,6 +197,8 @@ pub enum Statement {
     Extend(Extend),
     /// FENCE: the transaction commits only while a lease lasts.
     Fence(Fence),
+    /// ALLOW STATEMENT, DROP STATEMENT, or a change of `user_statements`.
+    ChangeAllowList(ChangeAllowList),
     /// STEP.
     StoreStep(Box<StoreStep>),
     /// SHOW STEPS.

@@ -72,6 +72,18 @@ pub fn json_as_json() -> Vec<u8> {
     named("json_as_json")
 }
 
+/// The key of `user_statements`. Its value is a version, followed by `any`, `log` or `listed`. Each
+/// change of an [`allowed_statement`] writes it again.
+pub fn user_statements() -> Vec<u8> {
+    named("user_statements")
+}
+
+/// The key of an entry of the allow list. Its value is a version, followed by JSON. The empty name
+/// gives the prefix of all entries.
+pub fn allowed_statement(name: &str) -> Vec<u8> {
+    [named("allowed_statement"), name.into()].concat()
+}
+
 /// The key of the last write to the rows with this storage id. Its value is a version with the log
 /// index of the write. The key is removed when all rows are removed as one range.
 pub fn last_write(table: TableId) -> Vec<u8> {

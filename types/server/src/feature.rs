@@ -193,4 +193,6 @@ features! {
     JsonAsJson = 13,
     /// A `Wait` can have several waits, and a wait moves to the end of the steps when it finishes.
     SeveralWaits = 13,
+    /// The list of allowed statements, and `user_statements`.
+    AllowList = 13,
 }

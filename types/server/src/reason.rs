@@ -38,4 +38,6 @@ reasons! {
     UpgradePending = "UPGRADE_PENDING",
     /// The idempotency key belongs to another request.
     KeyReused = "KEY_REUSED",
+    /// `user_statements = 'listed'` does not allow the request.
+    NotListed = "NOT_LISTED",
 }

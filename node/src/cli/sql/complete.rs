@@ -148,6 +148,8 @@ const KEYWORDS: &[&str] = &[
     "SHOW NAMESPACES",
     "SHOW STEPS",
     "SHOW JOBS",
+    "ALLOW STATEMENT",
+    "DROP STATEMENT",
     "SHOW TABLES",
     "SIGNAL",
     "STEP",

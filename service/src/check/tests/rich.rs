@@ -26,6 +26,7 @@ const NOW: WallTimeUs = 1_776_513_600_000_000;
 const DEFINITIONS: &str = "
     CREATE NAMESPACE demo;
     CREATE USER ann;
+    ALLOW STATEMENT ask AS SELECT 1;
     ALTER SYSTEM SET json_as_json = on;
     ALTER SYSTEM SET user_max_bytes = 1000000;
     ALTER USER 'auth0|bob' NOLOGIN;

@@ -1,5 +1,6 @@
 //! `POST /v1/api/transactions`: begins a transaction.
 
+use sql::statement::UserStatements;
 use types::cell::timestamp_text;
 use wire::sql::OpenedTransaction;
 
@@ -9,6 +10,7 @@ use crate::handler::{CallContext, Handler, HandlerResult, NoBody};
 use crate::limits::TRANSACTION_IDLE_MAX_MS;
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::sql::SqlService;
+use crate::sql::allow_list::no_transactions;
 
 /// Begins a transaction that stays open between requests.
 pub struct BeginTransaction;
@@ -46,6 +48,9 @@ impl Handler for BeginTransaction {
             // The account may be newer than this state.
             let latest = service.consensus.linearizable_view(call.deadline).await?;
             service.account(&latest, caller)?;
+        }
+        if service.statements_of_user(&caller.user)? == UserStatements::Listed {
+            return Err(no_transactions().into());
         }
         let isolation = match call.session.isolation() {
             Some(level) => level,

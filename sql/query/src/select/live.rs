@@ -191,6 +191,7 @@ impl QueryEngine {
         };
         let (mut filters, mut simple, mut condition) = (Vec::new(), Vec::new(), None);
         if let Some(mut expr) = parsed.condition {
+            super::live_listed::check(&**read, session, &expr)?;
             if has_subquery(&expr) {
                 return Err(
                     invalid("the condition of a subscription cannot have a subquery").into(),

@@ -8,6 +8,7 @@ mod describe;
 pub mod explained;
 pub mod live;
 pub mod live_index;
+mod live_listed;
 pub mod live_sets;
 pub mod locked_tables;
 mod locking;

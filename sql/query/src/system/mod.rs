@@ -16,6 +16,7 @@ pub mod rows;
 mod schedules;
 mod schemas;
 pub mod sequence_row;
+mod statements;
 mod topic_limits;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::TableProvider;
+use sql_catalog::allow_list::UnlistedStatement;
 use sql_catalog::catalog::Catalog;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
@@ -88,6 +90,11 @@ pub trait SystemFacts: Send + Sync {
     /// Returns the activity of all members that respond. Blocks while it waits for them.
     fn activity(&self, _scope: &ActivityScope) -> types::Result<Vec<ActivityRow>> {
         Ok(Vec::new())
+    }
+
+    /// Returns the statements that the members have collected. Blocks while it waits for them.
+    fn unlisted_statements(&self) -> types::Result<BTreeSet<UnlistedStatement>> {
+        Ok(BTreeSet::new())
     }
 
     /// Cancels a statement or an idle transaction on any member, and returns true if there is one.
@@ -233,8 +240,9 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 23] = [
+const SYSTEM_TABLES: [(&str, Columns); 25] = [
     ("activity", ACTIVITY),
+    ("allowed_statements", statements::ALLOWED),
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
     ("columns", COLUMNS),
@@ -254,6 +262,7 @@ const SYSTEM_TABLES: [(&str, Columns); 23] = [
     ("topic_limits", TOPIC_LIMITS),
     ("topic_offsets", TOPIC_OFFSETS),
     ("topics", TOPICS),
+    ("unlisted_statements", statements::UNLISTED),
     ("user_settings", USER_SETTINGS),
     ("users", USERS),
     ("views", VIEWS),
@@ -266,7 +275,13 @@ pub fn may_read(name: &str, role: Role) -> bool {
 
 fn least_role(name: &str) -> Role {
     match name {
-        "audit_log" | "jobs" | "row_owners" | "topic_limits" | "user_settings" => Role::Dba,
+        "audit_log"
+        | "jobs"
+        | "row_owners"
+        | "topic_limits"
+        | "user_settings"
+        | "allowed_statements"
+        | "unlisted_statements" => Role::Dba,
         "deliveries" | "pending_messages" => Role::Service,
         _ => Role::User,
     }
@@ -336,6 +351,11 @@ pub fn table(
             let schedules =
                 schedules.map_err(|error| DataFusionError::External(Box::new(error)))?;
             return Ok(Some(Arc::new(schedules)));
+        }
+        "allowed_statements" => statements::allowed(read),
+        "unlisted_statements" => {
+            let rows = statements::unlisted(&**facts);
+            Ok(rows.map_err(|error| DataFusionError::External(Box::new(error)))?)
         }
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),

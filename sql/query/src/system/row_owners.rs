@@ -58,12 +58,18 @@ pub fn row_owners(read: &dyn Read, catalog: &Catalog) -> Result<Builder> {
     Ok(rows)
 }
 
-pub const SETTINGS: Columns = &[("user_max_bytes", DataType::BigInt)];
+pub const SETTINGS: Columns = &[
+    ("user_max_bytes", DataType::BigInt),
+    ("user_statements", DataType::Text),
+];
 
 /// Returns `system.settings`, which has one row.
 pub fn settings(read: &dyn Read) -> storage::Result<Builder> {
     let mut table = Builder::new(SETTINGS);
     let default = ByteLimit::load(read)?.and_then(|limit| limit.default);
-    table.rows.push(vec![optional_number(default)]);
+    let mode = sql_catalog::allow_list::setting(read)?.0.name();
+    table
+        .rows
+        .push(vec![optional_number(default), Value::Text(mode.to_owned())]);
     Ok(table)
 }

@@ -5,6 +5,7 @@
 //! the text itself: keywords may be inside a string.
 
 mod advisory;
+mod allow_list;
 mod alter;
 mod assignments;
 mod blocks;
@@ -64,6 +65,7 @@ mod select_into;
 mod sequences;
 mod session;
 mod set_config;
+pub mod shapes;
 mod short_forms;
 pub mod split;
 mod steps;
@@ -217,6 +219,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "CREATE" => create(tokens),
         "DROP" => drop_object(tokens),
         "ALTER" => alter(tokens),
+        "ALLOW" => allow_list::allow(tokens, statement),
         "GRANT" => grants::change(tokens, true),
         "REVOKE" => grants::change(tokens, false),
         "SET" if session::take_keywords(tokens, &["CONSTRAINTS"]) => {
@@ -345,6 +348,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
         topics::drop_group(tokens)
     } else if tokens.take_words(&["SCHEDULE"]) {
         cron::drop(tokens)
+    } else if tokens.take_words(&["STATEMENT"]) {
+        allow_list::drop(tokens)
     } else if ["USER", "ROLE", "GROUP"]
         .iter()
         .any(|word| tokens.take_words(&[*word]))

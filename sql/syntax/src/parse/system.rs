@@ -5,10 +5,13 @@ use types::Result;
 
 use super::tokens::Tokens;
 use crate::names::{DEFAULT_ISOLATION, JSON_AS_JSON};
-use crate::statement::{Isolation, SessionDefault, Statement};
+use crate::statement::{ChangeAllowList, Isolation, SessionDefault, Statement};
 
 /// Parses the rest of ALTER SYSTEM.
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if let Some(mode) = change(tokens, "user_statements", super::allow_list::mode)? {
+        return Ok(Statement::ChangeAllowList(ChangeAllowList::Set(mode)));
+    }
     let bytes = |tokens: &mut Tokens<'_>| tokens.number("a number of bytes").map(Some);
     match change(tokens, "user_max_bytes", bytes)? {
         Some(bytes) => Ok(Statement::SetUserMaxBytes(bytes)),

@@ -109,6 +109,7 @@ impl Statement {
             Statement::StoreStep(_) => "STEP",
             Statement::ShowSteps(_) => "SHOW STEPS",
             Statement::ShowJobs(_) => "SHOW JOBS",
+            Statement::ChangeAllowList(change) => change.kind(),
             Statement::Wait(_) => "WAIT",
             Statement::ShowCancelled(_) => "SHOW CANCELLED",
             Statement::Notify(notify) => notify.kind(),

@@ -1,0 +1,255 @@
+//! Compares the requests of the role `user` with the allow list, and collects what it lacks.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use sql::allow_list::{UnlistedStatement, entries, not_listed, setting};
+use sql::parse::shapes::Shape;
+use sql::statement::UserStatements;
+use storage::Read;
+use types::ids::Version;
+use types::limits::{NAME_MAX_BYTES, SQL_MAX_BYTES};
+
+use super::values::bound::BoundStatement;
+use crate::limits::{
+    LISTED_PARAMS_MAX_BYTES, LISTED_SQL_MAX_BYTES, LISTED_STATEMENTS_MAX, UNLISTED_MAX,
+    UNLISTED_MAX_BYTES,
+};
+
+/// The namespaces and the tokens of the entries.
+type Entries = Arc<[(Option<String>, Shape)]>;
+
+/// The list of a node.
+#[derive(Default)]
+pub struct AllowList {
+    /// The newest entries that were read, with their version.
+    cached: Mutex<(Option<Version>, Entries)>,
+    /// The collected statements, the latest last.
+    unlisted: Mutex<VecDeque<UnlistedStatement>>,
+}
+
+/// What the list knows about a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Only the text. It is checked again before it runs, so nothing is collected.
+    Text,
+    /// The text and the namespace.
+    Described,
+    /// Also the parameters.
+    Bound,
+    /// The same, and it belongs to an open transaction.
+    InTransaction,
+}
+
+/// The namespaces in which a request finds unqualified names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Names {
+    /// Those that its client chooses.
+    Chosen,
+    /// Only the one with which it began, which is that of its entries.
+    Listed,
+    /// None, because an entry belongs to another namespace.
+    Qualified,
+}
+
+/// A request, and the last version of the list that has admitted it.
+#[derive(Debug)]
+pub struct Applicant {
+    pub request: Arc<BoundStatement>,
+    stage: Stage,
+    admitted: Mutex<Option<(Option<Version>, Names)>>,
+}
+
+impl Applicant {
+    pub fn new(request: Arc<BoundStatement>, stage: Stage) -> Applicant {
+        Applicant {
+            request,
+            stage,
+            admitted: Mutex::default(),
+        }
+    }
+
+    /// Returns true if the request runs without a namespace.
+    pub fn needs_qualified_names(&self) -> bool {
+        matches!(*self.admitted.lock(), Some((_, Names::Qualified)))
+    }
+
+    /// Returns the size of the SQL text, in bytes.
+    pub fn sql_bytes(&self) -> usize {
+        self.texts().map(|(text, _)| text.len()).sum()
+    }
+
+    fn texts(&self) -> impl Iterator<Item = (&String, &Vec<sql::Param>)> {
+        let parts = self
+            .request
+            .parts
+            .iter()
+            .map(|part| (&part.text, &part.params));
+        parts.chain([(&self.request.text, &self.request.params)])
+    }
+
+    fn check_size(&self) -> types::Result<()> {
+        let params = self.texts().flat_map(|(_, params)| params);
+        let sizes =
+            params.map(|of| of.value.text_bytes() + of.declared.as_deref().map_or(0, str::len));
+        let as_json = self.request.arrays.iter().map(|array| array.json.len());
+        let bytes = sizes.sum::<usize>().max(as_json.sum());
+        check_limit(bytes, LISTED_PARAMS_MAX_BYTES, "bytes of parameters")?;
+        check_limit(self.sql_bytes(), LISTED_SQL_MAX_BYTES, "bytes of SQL text")
+    }
+}
+
+impl AllowList {
+    /// Checks a request of the role `user`, unless the list of this state has admitted it before.
+    ///
+    /// # Errors
+    /// With `listed`: PERMISSION_DENIED, and INVALID_SQL if the text has no valid tokens.
+    pub fn check(&self, state: &dyn Read, applicant: &Applicant) -> sql::Result<Names> {
+        let (mode, version) = setting(state)?;
+        if let Some((_, names)) = applicant.admitted.lock().filter(|(at, _)| *at == version) {
+            return Ok(names);
+        }
+        let names = match mode {
+            UserStatements::Listed => enforce(&self.entries(state, version)?, applicant)?,
+            UserStatements::Log if applicant.stage != Stage::Text => {
+                self.collect(&self.entries(state, version)?, applicant);
+                Names::Chosen
+            }
+            UserStatements::Any | UserStatements::Log => Names::Chosen,
+        };
+        *applicant.admitted.lock() = Some((version, names));
+        Ok(names)
+    }
+
+    /// Returns the collected statements that the list still lacks.
+    pub fn unlisted(&self, state: &dyn Read) -> sql::Result<BTreeSet<UnlistedStatement>> {
+        let entries = self.entries(state, setting(state)?.1)?;
+        let is_listed = |sent: &Shape| entries.iter().any(|(_, of)| of.admits(sent, &|_, _| false));
+        let all = self.unlisted.lock().clone().into_iter();
+        Ok(all
+            .filter(|of| !Shape::all(&of.text).iter().flatten().any(is_listed))
+            .collect())
+    }
+
+    fn entries(&self, state: &dyn Read, version: Option<Version>) -> sql::Result<Entries> {
+        let (cached_at, cached) = self.cached.lock().clone();
+        if cached_at == version {
+            return Ok(cached);
+        }
+        let mut all = Vec::new();
+        for entry in entries(state)? {
+            all.extend(
+                Shape::all(&entry.text)?
+                    .pop()
+                    .map(|shape| (entry.namespace, shape)),
+            );
+        }
+        let all = Entries::from(all);
+        if cached_at < version {
+            *self.cached.lock() = (version, Arc::clone(&all));
+        }
+        Ok(all)
+    }
+
+    fn collect(&self, entries: &Entries, applicant: &Applicant) {
+        let namespace = applicant
+            .request
+            .namespace
+            .as_ref()
+            .filter(|of| of.len() <= NAME_MAX_BYTES);
+        let texts = applicant
+            .texts()
+            .filter(|(text, _)| text.len() <= SQL_MAX_BYTES);
+        let statements = texts.flat_map(|(text, params)| {
+            Shape::all(text)
+                .into_iter()
+                .flatten()
+                .map(move |sent| (sent, params))
+        });
+        for (sent, params) in statements.take(LISTED_STATEMENTS_MAX) {
+            if sent.is_always_allowed() || find(entries, applicant, &sent, params).is_some() {
+                continue;
+            }
+            let Some(text) = sent.entry() else {
+                continue;
+            };
+            let found = UnlistedStatement {
+                text,
+                namespace: namespace.cloned(),
+            };
+            let mut all = self.unlisted.lock();
+            all.retain(|known| *known != found);
+            all.push_back(found);
+            let mut bytes: usize = all.iter().map(|of| of.text.len()).sum();
+            while bytes > UNLISTED_MAX_BYTES || all.len() > UNLISTED_MAX {
+                bytes -= all.pop_front().map_or(0, |oldest| oldest.text.len());
+            }
+        }
+    }
+}
+
+fn enforce(entries: &Entries, applicant: &Applicant) -> types::Result<Names> {
+    applicant.check_size()?;
+    let (mut names, mut count) = (Names::Listed, 0_u32);
+    for (text, params) in applicant.texts() {
+        for sent in Shape::all(text)? {
+            count += 1;
+            check_limit(count as usize, LISTED_STATEMENTS_MAX, "statements")?;
+            if sent.is_always_allowed() {
+                continue;
+            }
+            if applicant.stage == Stage::InTransaction {
+                return Err(no_transactions());
+            }
+            let Some(has_namespace) = find(entries, applicant, &sent, params) else {
+                let problem =
+                    "this statement is not on the list; a dba can add it with ALLOW STATEMENT";
+                return Err(not_listed(problem).at_statement(count - 1));
+            };
+            if !has_namespace {
+                names = Names::Qualified;
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Returns none if no entry admits a statement, and true if one of the request's namespace does.
+fn find(entries: &Entries, of: &Applicant, sent: &Shape, params: &[sql::Param]) -> Option<bool> {
+    let are_equal = |one: usize, other: usize| match of.stage {
+        Stage::Text | Stage::Described => true,
+        // Equal arrays can have different forms as JSON.
+        Stage::Bound | Stage::InTransaction => {
+            params
+                .get(one - 1)
+                .is_some_and(|one| params.get(other - 1) == Some(one))
+                && !of
+                    .request
+                    .arrays
+                    .iter()
+                    .any(|array| [one, other].contains(&(array.param + 1)))
+        }
+    };
+    let found = entries
+        .iter()
+        .filter(|(_, entry)| entry.admits(sent, &are_equal));
+    found
+        .map(|(namespace, _)| *namespace == of.request.namespace)
+        .max()
+}
+
+/// Returns PERMISSION_DENIED if a request has more than `max` of something.
+pub fn check_limit(count: usize, max: usize, what: &str) -> types::Result<()> {
+    match count <= max {
+        true => Ok(()),
+        false => Err(not_listed(&format!(
+            "a request can have at most {max} {what}"
+        ))),
+    }
+}
+
+/// Returns the error for an open transaction.
+pub fn no_transactions() -> types::Error {
+    not_listed("users cannot keep a transaction open; send its statements in one HTTP request")
+}

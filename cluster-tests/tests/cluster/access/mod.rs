@@ -1,5 +1,6 @@
 //! Logins, roles, row policies, and the rows that each user may see.
 
+mod allow_list;
 mod api_keys;
 mod execute_as;
 mod file_tickets;

@@ -249,3 +249,27 @@ async fn nologin_closes_a_socket_without_subscriptions() {
     assert_eq!(socket.next().await["type"], "auth_error");
     assert_eq!(socket.next().await, 1008);
 }
+
+#[tokio::test]
+async fn with_an_allow_list_a_condition_only_compares_columns_with_values() {
+    let cluster = cluster_tests::Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok(
+        "CREATE NAMESPACE app; CREATE USER TABLE app.t (id INT PRIMARY KEY, a TEXT);
+         ALTER SYSTEM SET user_statements = 'listed'",
+    )
+    .await;
+    let ann = root.create("ann", "user").await;
+    for (condition, is_refused) in [
+        (
+            "id IN (1, -2) OR NOT (a = current_user AND a IS NULL)",
+            false,
+        ),
+        ("a = repeat('a', 9)", true),
+        ("a ~ 'a'", true),
+    ] {
+        let sql = format!("SELECT * FROM app.t WHERE {condition}");
+        let reply = Socket::of(&ann).await.subscribe(&sql, json!({})).await;
+        assert_eq!(reply["type"] == "error", is_refused, "{reply}");
+    }
+}

@@ -24,7 +24,7 @@ async function end(failure?: string): Promise<never> {
 
 async function start(): Promise<void> {
   const { nodes, root } = await startCluster(processes, directory);
-  for (const file of ["../schema.sql", "../rooms.sql", "../limits.sql"]) {
+  for (const file of ["../schema.sql", "../rooms.sql", "../limits.sql", "../statements.sql"]) {
     await root.sql(readFileSync(new URL(file, import.meta.url), "utf8"));
   }
   for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);

@@ -28,6 +28,8 @@ pub struct Purpose {
     /// The same at Keycloak. At Clerk, it is the origin of the page.
     pub azp: Value,
     events: Value,
+    /// The status of the session at Clerk. A pending one has open tasks, such as setting up MFA.
+    sts: Value,
 }
 
 impl Purpose {
@@ -48,6 +50,9 @@ impl Purpose {
             || self.events.get(LOGOUT_EVENT).is_some()
         {
             return Err(invalid("the token is a logout token"));
+        }
+        if self.sts == "pending" {
+            return Err(invalid("the token's session is pending; finish signing in"));
         }
         if !audiences.iter().any(|audience| self.is_for(audience)) {
             return Err(invalid("the token is for another audience"));

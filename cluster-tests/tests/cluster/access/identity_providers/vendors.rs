@@ -28,7 +28,7 @@ fn accepted() -> Vec<(&'static str, Value)> {
     vec![
         (
             "clerk",
-            json!({"iss": CLERK, "aud": null, "azp": page, "sid": "s"}),
+            json!({"iss": CLERK, "aud": null, "azp": page, "sid": "s", "sts": "active"}),
         ),
         ("workos", json!({"iss": WORKOS, "aud": null, "sid": "s"})),
         (
@@ -59,6 +59,7 @@ fn refused() -> Vec<Value> {
     let logout = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
     vec![
         json!({"iss": CLERK, "aud": null, "azp": "https://other.example.com"}),
+        json!({"iss": CLERK, "aud": null, "azp": "https://app.example.com", "sts": "pending"}),
         json!({"iss": "clerk.example.com", "aud": "https://app.example.com"}),
         json!({"iss": WORKOS, "aud": "bank"}),
         json!({"iss": COGNITO, "aud": null, "client_id": "other"}),

@@ -118,7 +118,8 @@ fn refer_to(
     owner: Option<&str>,
     cell: &str,
 ) -> Result<Option<(FileId, Copied)>> {
-    let reference = FileReference::parse(cell);
+    // The parser also accepts an array, in which constraints would find no fields.
+    let reference = FileReference::parse(cell).filter(|_| cell.trim_start().starts_with('{'));
     let Some((reference, id)) = reference.and_then(|file| file.file_id().map(|id| (file, id)))
     else {
         let message = "invalid value for type file: upload a file with FILE('name')";
@@ -126,6 +127,10 @@ fn refer_to(
     };
     let key = keys::file(id);
     let uploaded = context.session.uploads.and_then(|files| files.record(id));
+    if uploaded.is_some_and(|record| record.reference(id) != reference) {
+        let message = format!("the cell of file {id} was changed; store FILE('name') as it is");
+        return Err(invalid(message).into());
+    }
     // Another row of this statement may refer to the same new file.
     let is_changed = draft.changes(&key);
     if let Some(stored) = context.snapshot().get(&key)? {

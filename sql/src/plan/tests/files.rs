@@ -96,9 +96,24 @@ fn several_rows_of_one_owner_can_share_a_file() {
 }
 
 #[test]
-fn a_cell_must_describe_a_file_that_exists() {
+fn the_cell_of_an_upload_cannot_be_rewritten() {
     let database = with_upload();
+    for change in ["'a.png', 'b'", "':3', ':1'", "'image', 'x'", "'07', '08'"] {
+        let rewritten = format!("replace(FILE('photo')::text, {change})");
+        let second = format!("{INSERT}, ('2', 'u', 'm', {rewritten})");
+        for insert in [INSERT.replace("FILE('photo')", &rewritten), second] {
+            let error = database.refused("alice", &insert);
+            assert_error(&error, ErrorCode::InvalidInput, "was changed");
+        }
+    }
+    database.ok("alice", &again("1").replace("\":", "\": "));
+}
+
+#[test]
+fn a_cell_must_describe_a_file_that_exists() {
+    let mut database = with_upload();
     database.ok("alice", INSERT);
+    database.uploads = None;
     for (from, to) in [
         ("a.png", "b.png"),
         ("\"size\":3", "\"size\":4"),

@@ -82,6 +82,14 @@ pub struct Download {
 }
 
 impl Download {
+    /// Returns the SHA-256 that the node has stored for the content, as hexadecimal digits. Returns
+    /// none if a proxy has removed or replaced the header `ETag`.
+    pub fn sha256(&self) -> Option<&str> {
+        let tag = self.response.headers().get("etag")?.to_str().ok()?;
+        let digest = tag.trim_start_matches("W/").trim_matches('"');
+        (digest.len() == 64 && digest.bytes().all(|c| c.is_ascii_hexdigit())).then_some(digest)
+    }
+
     /// Returns the next bytes, or none at the end.
     ///
     /// # Errors

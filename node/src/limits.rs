@@ -48,6 +48,8 @@ pub const RESULT_STOPPING_MS: u64 = 5_000;
 pub const FILE_MAX_BYTES_MAX: u64 = 64 * 1024 * MIB as u64;
 /// Maximum number of files in one request. Beyond: 400 `INVALID_INPUT`.
 pub const FILES_PER_REQUEST_MAX: usize = 20;
+/// Longest name or media type of a file. Beyond: the upload is refused.
+pub const LABEL_MAX_BYTES: usize = 255;
 /// Chunks of one upload that are in memory at the same time: one is being received, one is being
 /// stored, and others are being sent to voters that are slower than the majority.
 pub const FILE_UPLOAD_CHUNKS: usize = 2 + FILE_LATE_CHUNKS;

@@ -10,6 +10,7 @@ mod cluster;
 mod connection;
 mod demo;
 pub mod error;
+mod file_labels;
 mod local;
 mod new_cluster;
 pub mod output;

@@ -25,12 +25,10 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::SqlRequest;
 
 use super::call::Incoming;
-use crate::limits;
+use crate::limits::{self, LABEL_MAX_BYTES};
 
 /// The part with this prefix and a name is the file `FILE('name')`.
 const FILE_PREFIX: &str = "file:";
-/// Longest name or type of a file, in bytes.
-const LABEL_MAX_BYTES: usize = 255;
 
 /// A SQL request that arrived as a form.
 pub struct Form {

@@ -4,6 +4,8 @@
 //! `raft` run a single build that pretends to have an older version. This test runs two different
 //! builds, so it also finds an effect that was changed without a new version number.
 
+mod rewritten_cells;
+
 use std::time::Duration;
 
 use client::api::SqlRequest;

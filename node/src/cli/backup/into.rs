@@ -14,7 +14,6 @@ use std::mem::take;
 use std::sync::Arc;
 
 use client::Client;
-use client::api::ReceivedError;
 use serde_json::Value as Json;
 use sql::query::{ChunkSize, RowAccess, StoredRow, SystemReason, rows_from};
 use sql::recreate::{FullName, Selection};
@@ -29,7 +28,7 @@ use self::columns::Mapping;
 use self::existing::Existing;
 use self::order::References;
 use super::loaded::{Loaded, Origin};
-use super::requests::{query, repeat_after};
+use super::requests::{is_about_rows, query, refusal, repeat_after};
 use super::rows::{RowBatch, Writer, owner_of, parameter};
 use crate::backup::load::failed;
 use crate::cli::error::CliError;
@@ -310,25 +309,6 @@ impl Refill<'_> {
         let row = block_in_place(|| rows.get(&*self.state, key)).map_err(failed)?;
         Ok(row.ok_or_else(|| failed("a row of the loaded backup is missing"))?)
     }
-}
-
-/// Returns the response with which the cluster has refused a statement.
-fn refusal(error: &CliError) -> Option<&ReceivedError> {
-    match error {
-        CliError::Client(client::Error::Refused(refusal))
-        | CliError::Statement {
-            error: client::Error::Refused(refusal),
-            ..
-        } => Some(&**refusal),
-        _ => None,
-    }
-}
-
-/// Returns true for an invalid value (SQLSTATE class 22), a violated constraint (23) and an
-/// exceeded limit (54). The table may accept other rows then.
-fn is_about_rows(refusal: &ReceivedError) -> bool {
-    let class = refusal.sqlstate.as_deref().and_then(|state| state.get(..2));
-    !refusal.retryable && matches!(class, Some("22" | "23" | "54"))
 }
 
 /// Returns the error for a restore that has ended early.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::ErrorCode;
-use client::api::SqlRequest;
+use client::api::{ReceivedError, SqlRequest};
 use client::{Client, RequestOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
@@ -60,6 +60,25 @@ pub async fn persist<T>(
             Err(error) => attempts.wait(error).await?,
         }
     }
+}
+
+/// Returns the response with which the cluster has refused a statement.
+pub fn refusal(error: &CliError) -> Option<&ReceivedError> {
+    match error {
+        CliError::Client(client::Error::Refused(refusal))
+        | CliError::Statement {
+            error: client::Error::Refused(refusal),
+            ..
+        } => Some(&**refusal),
+        _ => None,
+    }
+}
+
+/// Returns true for an invalid value (SQLSTATE class 22), a violated constraint (23) and an
+/// exceeded limit (54). The table may accept other rows then.
+pub fn is_about_rows(refusal: &ReceivedError) -> bool {
+    let class = refusal.sqlstate.as_deref().and_then(|state| state.get(..2));
+    !refusal.retryable && matches!(class, Some("22" | "23" | "54"))
 }
 
 /// Returns the rows of a query, each as a tuple or an array. Waits for a cluster that is down.

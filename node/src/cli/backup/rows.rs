@@ -9,25 +9,26 @@ use client::{Body, Client, FileReference, RequestOptions, Upload};
 use futures::StreamExt;
 use indicatif::ProgressBar;
 use serde_json::Value as Json;
-use service::files::chunks_of;
 use sql::query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use sql::recreate::NewTable;
 use storage::Snapshot;
+use storage::check::versioned;
 use storage::chunks::{ChunkStore, HEADER_BYTES};
 use storage::keys::{catalog, rows};
 use tokio::task::{block_in_place, spawn_blocking};
 use types::cell::to_text;
-use types::file::ChunkName;
+use types::file::{ChunkName, FileRecord};
 use types::limits::{DEADLINE_MAX_MS, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use types::value::Value;
 use ulid::Ulid;
 
 use super::dropped::DroppedUsers;
-use super::requests::{Attempts, persist};
+use super::requests::{Attempts, is_about_rows, persist, refusal};
 use super::transaction::Transaction;
 use crate::backup::load::failed;
 use crate::backup::progress;
 use crate::cli::error::CliError;
+use crate::cli::file_labels;
 use crate::cli::output::hex;
 use crate::limits::FILES_PER_REQUEST_MAX;
 
@@ -62,12 +63,20 @@ pub struct Writer<'a> {
 struct File {
     reference: FileReference,
     chunks: Vec<ChunkName>,
+    /// True if the cell differs from the file's record, which earlier releases allowed.
+    is_rewritten: bool,
 }
 
 /// A value to insert.
 enum Cell {
     Param(Param),
     File(File),
+}
+
+impl Cell {
+    fn is_rewritten(&self) -> bool {
+        matches!(self, Cell::File(file) if file.is_rewritten)
+    }
 }
 
 /// A row to insert.
@@ -158,6 +167,10 @@ impl<'a> Writer<'a> {
                 if self.leaves_out(row.owner.as_deref(), 1) {
                     continue;
                 }
+                if row.cells.iter().any(Cell::is_rewritten) {
+                    Box::pin(self.copy_rewritten(table, &columns, &stored)).await?;
+                    continue;
+                }
                 if !batch.has_room(&row) {
                     self.insert(std::mem::take(&mut batch), &statement, &check)
                         .await?;
@@ -169,6 +182,38 @@ impl<'a> Writer<'a> {
                 None => return self.insert(batch, &statement, &check).await.map(drop),
             }
         }
+    }
+
+    /// Inserts a row with a rewritten cell, whose real file may violate a constraint. The cell then
+    /// becomes NULL. If the table refuses that too, the row is left out.
+    async fn copy_rewritten(
+        &mut self,
+        table: &NewTable,
+        columns: &[usize],
+        stored: &StoredRow,
+    ) -> Result<(), CliError> {
+        let statement = |owner: Option<&str>, rows: &[String]| table.insert(owner, rows);
+        let check = async || Ok::<(), CliError>(());
+        let (whole, mut without) = (self.row(columns, stored)?, self.row(columns, stored)?);
+        let mut id = String::new();
+        for cell in without.cells.iter_mut().filter(|cell| cell.is_rewritten()) {
+            if let Cell::File(file) = std::mem::replace(cell, Cell::Param(Json::Null.into())) {
+                id = file.reference.id;
+            }
+        }
+        for (row, lost) in [(whole, "file"), (without, "the row of file")] {
+            let mut batch = RowBatch::default();
+            batch.add(row);
+            let Err(error) = self.insert(batch, &statement, &check).await else {
+                break;
+            };
+            let Some(refusal) = refusal(&error).filter(|refusal| is_about_rows(refusal)) else {
+                return Err(error);
+            };
+            let reason = &refusal.message;
+            eprintln!("duet: not restored: {lost} {id}, whose cell was rewritten: {reason}");
+        }
+        Ok(())
     }
 
     /// Returns the values that a row has in the columns at these positions.
@@ -187,16 +232,24 @@ impl<'a> Writer<'a> {
     /// Returns the file that a cell refers to, or NULL if the archive has lost it.
     fn file(&self, cell: &str) -> Result<Cell, CliError> {
         let wrong = || failed(format!("the backup has an invalid file: {cell}"));
-        let reference = FileReference::parse(cell).ok_or_else(wrong)?;
-        let key = catalog::file(reference.file_id().ok_or_else(wrong)?);
-        if self.state.get(&key).map_err(failed)?.is_none() {
+        let mut reference = FileReference::parse(cell).ok_or_else(wrong)?;
+        let id = reference.file_id().ok_or_else(wrong)?;
+        let Some(stored) = self.state.get(&catalog::file(id)).map_err(failed)? else {
             eprintln!("duet: restored as NULL, because the file is lost: {cell}");
             return Ok(Cell::Param(Param::from(Json::Null)));
+        };
+        let (_, record) = versioned(&stored).map_err(failed)?;
+        let record = FileRecord::from_bytes(record).ok_or_else(wrong)?;
+        let is_rewritten = record.reference(id) != reference;
+        if file_labels::name(&reference) != reference.name
+            || file_labels::mime(&reference) != reference.mime
+        {
+            reference = record.reference(id);
         }
-        let chunks = chunks_of(&*self.state, &key).map_err(failed)?;
         Ok(Cell::File(File {
             reference,
-            chunks: chunks.into_iter().map(|(name, _file)| name).collect(),
+            chunks: record.chunk_names().collect(),
+            is_rewritten,
         }))
     }
 
@@ -317,8 +370,8 @@ impl<'a> Writer<'a> {
         let uploads = files.iter().enumerate();
         let uploads = uploads.map(|(number, file)| Upload {
             name: number.to_string(),
-            file_name: file.reference.name.clone(),
-            mime: file.reference.mime.clone(),
+            file_name: file_labels::name(&file.reference),
+            mime: file_labels::mime(&file.reference),
             content: content(&self.chunks, file.chunks.clone()),
         });
         let options = options.timeout(Duration::from_millis(DEADLINE_MAX_MS));
@@ -432,6 +485,7 @@ mod tests {
                 sha256: String::new(),
             },
             chunks: Vec::new(),
+            is_rewritten: false,
         };
         let mut cells = vec![Cell::Param(Param::from(Json::from("x")))];
         cells.extend((0..files).map(|_| Cell::File(file())));

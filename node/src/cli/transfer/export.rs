@@ -127,9 +127,9 @@ async fn export_table(
         )));
     }
     file.arrays = arrays(client, &query).await;
-    let write = async |owner: &str, cells: Cells| {
+    let write = async |owner: &str, mut cells: Cells| {
         if let Some(downloads) = &downloads {
-            downloads.save(&cells, Some(owner)).await?;
+            downloads.save(&mut cells, Some(owner)).await?;
         }
         file.row(&cells)
     };
@@ -152,16 +152,15 @@ struct Downloads<'a> {
 }
 
 impl Downloads<'_> {
-    async fn save(&self, Cells(cells): &Cells, owner: Option<&str>) -> Result<(), CliError> {
+    async fn save(&self, Cells(cells): &mut Cells, owner: Option<&str>) -> Result<(), CliError> {
         for (name, cell) in cells {
             if self.columns.contains(name) && cell.json() != "null" {
-                files::download(
-                    self.client,
-                    (self.table, owner),
-                    cell.json(),
-                    self.directory,
-                )
-                .await?;
+                let rows = (self.table, owner);
+                let corrected =
+                    files::download(self.client, rows, cell.json(), self.directory).await?;
+                if let Some(corrected) = corrected {
+                    *cell = serde_json::Value::from(corrected.to_json()).into();
+                }
             }
         }
         Ok(())
@@ -240,11 +239,11 @@ async fn export_lines(
         .await
         .map_err(|error| file.incomplete(failed(error)))?
     {
-        let cells =
+        let mut cells =
             serde_json::from_slice(line).map_err(|error| CliError::Answer(error.to_string()))?;
         if let Some(downloads) = downloads {
             downloads
-                .save(&cells, None)
+                .save(&mut cells, None)
                 .await
                 .map_err(|error| file.incomplete(error))?;
         }

@@ -7,21 +7,31 @@ use std::path::{Path, PathBuf};
 use client::{Client, FileReference};
 use sha2::{Digest, Sha256};
 
-use super::Table;
+use super::{Table, warn};
 use crate::cli::backup::persist;
 use crate::cli::error::CliError;
 use crate::cli::output::hex;
 
 /// Returns the file that the JSON of a cell refers to, and the path of its content.
 pub fn content(json: &str, directory: &Path) -> Result<(FileReference, PathBuf), String> {
+    let reference = parse(json)?;
+    let path = path_of(&reference, directory)?;
+    Ok((reference, path))
+}
+
+fn parse(json: &str) -> Result<FileReference, String> {
     let text = serde_json::from_str::<String>(json).ok();
     let reference = text.and_then(|text| FileReference::parse(&text));
+    reference.ok_or_else(|| format!("{json} is not the cell of a file"))
+}
+
+fn path_of(reference: &FileReference, directory: &Path) -> Result<PathBuf, String> {
     // The digest becomes a path, so it must be nothing else.
-    let is_digest = |text: &str| text.len() == 64 && text.bytes().all(|c| c.is_ascii_hexdigit());
-    let reference = reference.filter(|reference| is_digest(&reference.sha256));
-    let reference = reference.ok_or_else(|| format!("{json} is not the cell of a file"))?;
-    let path = directory.join(&reference.sha256);
-    Ok((reference, path))
+    let digest = &reference.sha256;
+    match digest.len() == 64 && digest.bytes().all(|c| c.is_ascii_hexdigit()) {
+        true => Ok(directory.join(digest)),
+        false => Err(format!("{} is not the cell of a file", reference.to_json())),
+    }
 }
 
 /// Checks that a path has the content of a file.
@@ -46,32 +56,46 @@ pub fn check_content(reference: &FileReference, path: &Path) -> Result<(), Strin
     ))
 }
 
-/// Saves the file that the JSON of a cell refers to, unless the directory has it.
+/// Saves the file that the JSON of a cell refers to, unless the directory has it. Returns a
+/// corrected cell if its size or digest is wrong, which earlier releases allowed. With the digest
+/// of another user's file, an import would give that file to the row.
 pub async fn download(
     client: &Client,
     (table, owner): (&Table, Option<&str>),
     json: &str,
     directory: &Path,
-) -> Result<(), CliError> {
-    let (reference, path) = content(json, directory).map_err(CliError::Answer)?;
-    if check_content(&reference, &path).is_ok() {
-        return Ok(());
-    }
+) -> Result<Option<FileReference>, CliError> {
+    let cell = parse(json).map_err(CliError::Answer)?;
     let saved = persist(async || {
         let mut download = client
-            .open_file(&table.namespace, &table.name, &reference, owner)
+            .open_file(&table.namespace, &table.name, &cell, owner)
             .await?;
+        let actual = FileReference {
+            sha256: download.sha256().unwrap_or(&cell.sha256).to_owned(),
+            ..cell.clone()
+        };
+        let path = path_of(&actual, directory).map_err(client::Error::Configuration)?;
+        if check_content(&actual, &path).is_ok() {
+            return Ok((actual, path, Ok(())));
+        }
         let mut file = File::create(&path);
         while let Ok(open) = &mut file
             && let Some(part) = download.next().await?
         {
             file = open.write_all(&part).and(file);
         }
-        Ok(file.and_then(|file| file.sync_all()))
+        Ok((actual, path, file.and_then(|file| file.sync_all())))
     });
-    saved.await?.map_err(|source| CliError::File {
-        path: path.clone(),
-        source,
-    })?;
-    check_content(&reference, &path).map_err(CliError::Transfer)
+    let (mut actual, path, written) = saved.await?;
+    actual.size = match written.and_then(|()| path.metadata()) {
+        Ok(metadata) => metadata.len(),
+        Err(source) => return Err(CliError::File { path, source }),
+    };
+    check_content(&actual, &path).map_err(CliError::Transfer)?;
+    if actual == cell {
+        return Ok(None);
+    }
+    let FileReference { sub, id, .. } = cell;
+    warn(&format!("corrected the cell of file {sub}/{id}"));
+    Ok(Some(actual))
 }

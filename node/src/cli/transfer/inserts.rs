@@ -14,6 +14,7 @@ use ulid::Ulid;
 use super::Table;
 use crate::cli::backup::persist;
 use crate::cli::error::CliError;
+use crate::cli::file_labels;
 use crate::limits::FILES_PER_REQUEST_MAX;
 
 /// A row for the table.
@@ -158,8 +159,8 @@ impl<'a> Inserts<'a> {
                 let content = File::open(path).await.map_err(unreadable)?;
                 uploads.push(Upload {
                     name: number.to_string(),
-                    file_name: reference.name.clone(),
-                    mime: reference.mime.clone(),
+                    file_name: file_labels::name(reference),
+                    mime: file_labels::mime(reference),
                     content: streamed(content),
                 });
             }

@@ -152,6 +152,13 @@ pub const SCHEDULE_PAYLOAD_MAX_BYTES: usize = 16 * KIB;
 /// all times that were missed.
 pub const SCHEDULE_CATCH_UP_MS: u64 = 60_000;
 
+// ---- The audit log ----------------------------------------------------------------------------
+
+/// Longest field of a line. Beyond: it is cut, and ends with `…`.
+pub const AUDIT_FIELD_MAX_BYTES: usize = KIB;
+/// The same for the changes of administrators, which can list many objects.
+pub const AUDIT_MAIN_FIELD_MAX_BYTES: usize = 16 * KIB;
+
 // ---- Steps, signals and cancels ---------------------------------------------------------------
 
 /// Maximum number of signals and cancels of the role user in one transaction, because each can make

@@ -23,7 +23,7 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::transaction::deferred::{CheckTimeChange, DeferredReference};
-use crate::limits::PLAN_MAX_BYTES;
+use crate::limits::{AUDIT_FIELD_MAX_BYTES, AUDIT_MAIN_FIELD_MAX_BYTES, PLAN_MAX_BYTES};
 
 /// The size of the largest plan, in bytes. Tests reach it with less data.
 pub(super) const MAX_BYTES: usize = PLAN_MAX_BYTES / if cfg!(test) { 16 } else { 1 };
@@ -305,18 +305,27 @@ impl Draft {
 
     /// Adds a line to the audit log.
     pub fn audit(&mut self, session: &Session<'_>, entry: AuditEntry<'_>) {
+        let section = AuditSection::of(entry.action, session.role);
+        let max_bytes = match section {
+            AuditSection::Main => AUDIT_MAIN_FIELD_MAX_BYTES,
+            AuditSection::ExecuteAs | AuditSection::Unprivileged => AUDIT_FIELD_MAX_BYTES,
+        };
+        let cut = |text: &str| match text.len() > max_bytes {
+            true => text[..text.floor_char_boundary(max_bytes - "…".len())].to_owned() + "…",
+            false => text.to_owned(),
+        };
         let record = AuditRecord {
             timestamp: session.now,
             actor_user_id: session.user.to_owned(),
             action: entry.action.to_owned(),
-            target: entry.target.to_owned(),
-            details: entry.details.to_owned(),
+            target: cut(entry.target),
+            details: cut(entry.details),
             ip_address: session.ip.map(str::to_owned),
-            subject_user_id: entry.subject.map(str::to_owned),
+            subject_user_id: entry.subject.map(cut),
         };
         self.command(CommandKind::Audit(Audit {
             record: json(&record).into(),
-            section: AuditSection::of(entry.action, session.role).into(),
+            section: section.into(),
         }));
     }
 

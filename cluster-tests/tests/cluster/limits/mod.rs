@@ -5,6 +5,7 @@ mod difficult_clients;
 pub mod few_files;
 mod hostile;
 mod idle_clients;
+mod log_bytes;
 mod message_limits;
 mod public;
 mod reserves;

@@ -60,6 +60,8 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
         serde_json::from_slice::<BackupRecord>(json()?).is_ok()
     } else if key == meta::foundings() {
         foundings(read)?.is_sorted()
+    } else if key == meta::user_log_bytes() {
+        versioned(value)?.1.len() == size_of::<u64>()
     } else if key == meta::disk_version() {
         value.len() == size_of::<u32>()
     } else if key == meta::json_as_json() {

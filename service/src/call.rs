@@ -390,6 +390,11 @@ impl From<Error> for CallFailure {
 }
 
 impl CallFailure {
+    /// Returns true for an [`Error::over_quota`].
+    pub fn is_over_quota(&self) -> bool {
+        matches!(self, CallFailure::Error(error) if error.retry_after_seconds().is_some())
+    }
+
     /// Returns an error with a code and a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> CallFailure {
         CallFailure::Error(Error::new(code, message))

@@ -1,13 +1,16 @@
 //! Access to the raft crate for services: snapshots of the state with the required freshness, and
 //! proposals whose errors tell whether they may have been applied.
 
+mod hourly_bytes;
+mod log_limit;
 mod staging;
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use raft::{ProposeError, Proposed, Raft, ReadIndexError};
-use sql::Spill;
+use sql::{Catalog, Spill};
 use storage::Snapshot;
 use types::command::Envelope;
 use types::ids::{LogIndex, Term, TopicId};
@@ -15,6 +18,8 @@ use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::{Error, ErrorCode};
 
+use self::hourly_bytes::HourlyBytes;
+use self::log_limit::Admission;
 use super::call::{Call, CallFailure};
 use crate::fatal::{Fatal, FatalReporter};
 
@@ -32,12 +37,19 @@ pub struct View {
 pub struct Consensus {
     raft: Raft,
     fatal: FatalReporter,
+    catalog: Arc<Catalog>,
+    log_bytes: Arc<Mutex<HourlyBytes>>,
 }
 
 impl Consensus {
     /// Creates the access to this node's raft.
     pub fn new(raft: Raft, fatal: FatalReporter) -> Consensus {
-        Consensus { raft, fatal }
+        Consensus {
+            raft,
+            fatal,
+            catalog: Arc::default(),
+            log_bytes: Arc::default(),
+        }
     }
 
     /// Returns the raft handle, for membership and status.
@@ -148,8 +160,14 @@ impl Consensus {
         mut envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
+        let charge = match self.admit(spill.as_ref(), &envelope, deadline).await? {
+            Admission::Propose(charge) => charge,
+            Admission::Skip(applied) => return Ok((applied.index, Outcome::Applied(applied))),
+        };
         let staging = self.stage(spill, &mut envelope, deadline).await?;
+        let refundable = charge.filter(|_| envelope.staged.is_none());
         let proposed = self.raft.propose_before(envelope, deadline).await;
+        self.settle(refundable, &proposed);
         self.outcome(staging.end(proposed))
     }
 
@@ -162,6 +180,8 @@ impl Consensus {
         planned_at: LogIndex,
         deadline: Instant,
     ) -> Result<(Outcome, Option<LogIndex>), CallFailure> {
+        // A job has to end, so its steps are never refused.
+        self.charge_anyway(&envelope)?;
         let staging = self.stage(None, &mut envelope, deadline).await?;
         let proposed = staging.end(self.raft.propose_before(envelope, deadline).await);
         let is_alone = proposed.as_ref().is_ok_and(|proposed| proposed.is_alone);
@@ -189,8 +209,14 @@ impl Consensus {
         mut envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
+        let charge = match self.admit(spill.as_ref(), &envelope, deadline).await? {
+            Admission::Propose(charge) => charge,
+            Admission::Skip(applied) => return Ok((applied.index, Outcome::Applied(applied))),
+        };
         let staging = self.stage(spill, &mut envelope, deadline).await?;
+        let refundable = charge.filter(|_| envelope.staged.is_none());
         let proposed = self.raft.propose_or_withdraw(envelope, deadline).await;
+        self.settle(refundable, &proposed);
         self.outcome(staging.end(proposed))
     }
 

@@ -290,6 +290,12 @@ pub const IDEMPOTENCY_ANSWER_MAX_BYTES: usize = 64 * KIB;
 /// Largest response that is always stored. The larger ones of a user may take `user_max_bytes` a
 /// day. Beyond: as for [`IDEMPOTENCY_ANSWER_MAX_BYTES`].
 pub const IDEMPOTENCY_ANSWER_FREE_BYTES: usize = KIB;
+/// Width of the slots in which the leader adds up bytes for `user_log_bytes_per_hour`. They count
+/// for up to this much longer than an hour.
+pub const LOG_BYTES_SLOT_SECONDS: u64 = 300;
+/// Largest envelope of cancels that passes that limit. Ten cancels with the longest keys fit.
+/// Beyond: it is refused like other writes.
+pub const FREE_CANCELS_MAX_BYTES: usize = 64 * KIB;
 
 // ---- Live rows -------------------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-//! Reads the limit and the counts of `user_max_bytes`, and defines what a record counts for.
+//! Reads the limits and the counts of the bytes of users, and defines what a record counts for.
 
 use types::file::FileRecord;
 use types::ids::{TableId, Version};
@@ -7,7 +7,7 @@ use types::{Error, ErrorCode};
 use crate::check::{Fields, versioned, violation};
 use crate::engine::Read;
 use crate::error::Result;
-use crate::keys::{Kind, rows, user_bytes as keys};
+use crate::keys::{Kind, meta, rows, user_bytes as keys};
 
 /// The cursor after everything has been counted. It is above all keys.
 pub const ALL_COUNTED: &[u8] = &[0xff];
@@ -37,6 +37,12 @@ impl ByteLimit {
             .flat_map(u64::to_be_bytes)
             .collect()
     }
+}
+
+/// Returns `user_log_bytes_per_hour`, if it is set.
+pub fn log_limit(read: &dyn Read) -> Result<Option<u64>> {
+    let stored = read.get(&meta::user_log_bytes())?;
+    stored.map(|of| number(versioned(&of)?.1)).transpose()
 }
 
 /// Returns the first key that is not counted yet, or `None` if nobody has a limit.

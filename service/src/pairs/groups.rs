@@ -62,7 +62,7 @@ groups! {
         Grants: ChangeGrants, DefaultPrivileges;
         Policies: ChangePolicy;
         Triggers: CreateFunction, DropFunction, CreateTrigger, DropTrigger;
-        Settings: ChangeAllowList, SetSessionDefault, SetUserMaxBytes;
+        Settings: ChangeAllowList, SetSessionDefault, SetUserMaxBytes, SetUserLogBytes;
         Topics: CreateTopic, DropTopic, SetRetention, SetMessageLimit;
         Sources: AddSource, DropSource;
         Schedules: ChangeSchedule;

@@ -60,6 +60,7 @@ fn is_setting(key: &[u8]) -> bool {
     [
         meta::default_isolation(),
         meta::json_as_json(),
+        meta::user_log_bytes(),
         meta::user_statements(),
         meta::allowed_statement(""),
     ]

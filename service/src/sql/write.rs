@@ -58,6 +58,10 @@ impl Unit<'_> {
         self.first + self.statements.len().max(1) - 1
     }
 
+    fn is_cancel(&self) -> bool {
+        matches!(self.statements, [Statement::Notify(notify)] if notify.signal.is_none())
+    }
+
     /// Returns true if the unit is a transaction that may drop a source of a topic.
     fn may_drop_sources(&self) -> bool {
         self.transaction && self.statements.iter().any(Statement::may_define)
@@ -307,10 +311,12 @@ impl<'c, 'a> Committer<'c, 'a> {
         if has_waited {
             return Ok(Attempt::Outdated);
         }
-        if !proposes && !self.is_remembered(unit) {
+        let unchanged = |planned: Planned| {
             let result = |set| StatementResult::new(set, view.index);
-            let results = planned.results.into_iter().map(result).collect();
-            return Ok(Attempt::Done(results));
+            Attempt::Done(planned.results.into_iter().map(result).collect())
+        };
+        if !proposes && !self.is_remembered(unit) {
+            return Ok(unchanged(planned));
         }
         if turn.is_none()
             && let Some(key) = service.contention.first_contended(planned.changed_keys())
@@ -318,6 +324,11 @@ impl<'c, 'a> Committer<'c, 'a> {
             return Ok(Attempt::Contended { key });
         }
         let proposed = self.propose(&mut planned, (term, last), turn).await;
+        // A cancel that reaches nothing proposes only its idempotency key. No quota refuses it.
+        if !proposes && unit.is_cancel() && proposed.as_ref().is_err_and(CallFailure::is_over_quota)
+        {
+            return Ok(unchanged(planned));
+        }
         let (index, outcome) = proposed.map_err(at_end)?;
         drop(in_flight);
         self.concluded(unit, planned, (index, outcome), turn).await

@@ -29,6 +29,7 @@ impl TopicService {
     ) -> Result<Option<Won>, CallFailure> {
         let (term, consensus) = (envelope.term, self.consensus.clone());
         let user = envelope.actor.clone();
+        let charge = consensus.charge(None, &envelope)?;
         let (waiting, proposed) = consensus
             .raft()
             .wait_to_claim(claim, envelope, claiming.since);
@@ -55,6 +56,7 @@ impl TopicService {
                 **others = (**others * 2 + 1).min(ENTRY_ENVELOPES_MAX - 1);
             }
         } else if waiting.withdraw() {
+            self.consensus.refund(charge);
             return turn.map(|_| None);
         }
         // Keep the turn until the state shows what these claims have taken.

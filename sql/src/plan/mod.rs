@@ -228,6 +228,7 @@ impl Planner {
             Statement::ResetGroup(reset) => groups::reset(context, reset),
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
             Statement::SetSessionDefault(default) => session_defaults::set(context, *default),
+            Statement::SetUserLogBytes(max) => accounts::user_bytes::set_log_limit(context, *max),
             Statement::SetUserMaxBytes(bytes) => accounts::user_bytes::set_default(context, *bytes),
             Statement::DropGroup(drop) => groups::drop(context, drop),
             Statement::Select(_)

@@ -243,6 +243,8 @@ pub enum Statement {
     SetSessionDefault(SessionDefault),
     /// ALTER SYSTEM SET user_max_bytes, or RESET for `None`.
     SetUserMaxBytes(Option<u64>),
+    /// ALTER SYSTEM SET user_log_bytes_per_hour, or RESET for `None`.
+    SetUserLogBytes(Option<u64>),
     /// BEGIN.
     Begin(TransactionModes),
     /// COMMIT.

@@ -62,6 +62,12 @@ pub fn time_zones() -> Vec<u8> {
     named("time_zones")
 }
 
+/// The key of `user_log_bytes_per_hour`. Its value is a version, followed by the limit (u64). It
+/// is absent without a limit.
+pub fn user_log_bytes() -> Vec<u8> {
+    named("user_log_bytes")
+}
+
 /// The key of the default isolation level. Its value is a version, followed by the level's name.
 pub fn default_isolation() -> Vec<u8> {
     named("default_isolation")

@@ -89,7 +89,7 @@ pub use nack::nack;
 pub use queue::arrange::arrange;
 pub use queue::dead_letters::redrive;
 pub use queue::jobs::{Job, jobs};
-pub use queue::notify::{Cancelled, cancelled, notify, reached};
+pub use queue::notify::{Cancelled, cancelled, is_redundant_cancel, notify, reached};
 pub use queue::options::options;
 pub use queue::pending::pending;
 pub use queue::repair::unrepaired;

@@ -187,6 +187,8 @@ features! {
     /// The diff of an UPDATE without the old row. Builds with this feature accept it in entries of
     /// any version, because earlier builds have proposed it and then stopped.
     DiffsWithoutOldRow = 13,
+    /// The setting `user_log_bytes_per_hour`.
+    UserLogBytes = 13,
     /// Version 2026f of the time zone database.
     Zones2026f = 13,
     /// The system's default for `json_as_json`.

@@ -32,6 +32,8 @@ reasons! {
     SizeLimit = "SIZE_LIMIT",
     /// The user has reached the limit of a topic.
     MessageLimit = "MESSAGE_LIMIT",
+    /// The user has reached `user_log_bytes_per_hour`.
+    UserLogBytes = "USER_LOG_BYTES",
     /// The caller does too much at once, or too often.
     CallerLimit = "CALLER_LIMIT",
     /// A member does not support the feature yet.

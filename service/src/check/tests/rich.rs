@@ -29,6 +29,7 @@ const DEFINITIONS: &str = "
     ALLOW STATEMENT ask AS SELECT 1;
     ALTER SYSTEM SET json_as_json = on;
     ALTER SYSTEM SET user_max_bytes = 1000000;
+    ALTER SYSTEM SET user_log_bytes_per_hour = 1000000;
     ALTER USER 'auth0|bob' NOLOGIN;
     CREATE TYPE size AS ENUM ('low', 'high');
     CREATE DOMAIN positive AS INT CHECK (VALUE > 0);

@@ -497,7 +497,11 @@ impl InTransaction<'_, '_> {
         let spill = changes.spilled().cloned();
         let (expectations, commands) = changes.into_parts();
         let (expectations, numbers) = after_rollback(spill.as_ref(), (&expectations, &commands));
-        self.cx.commit_alone(expectations, numbers, term).await?;
+        match self.cx.commit_alone(expectations, numbers, term).await {
+            // A user over the quota can still roll back, as if the client had disconnected.
+            Err(failure) if failure.is_over_quota() => {}
+            committed => committed?,
+        }
         self.cx.done("ROLLBACK", index)
     }
 

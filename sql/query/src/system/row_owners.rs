@@ -1,12 +1,12 @@
 //! `system.row_owners`: the users who have rows in USER and STREAM tables. They need no accounts.
-//! `system.settings` has their default limit.
+//! `system.settings` has their default limits.
 
 use sql_catalog::catalog::Catalog;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use storage::check::under;
 use storage::keys::{rows as keys, user_bytes};
-use storage::user_bytes::{ALL_COUNTED, ByteLimit, count, cursor, split_count};
+use storage::user_bytes::{ALL_COUNTED, ByteLimit, count, cursor, log_limit, split_count};
 use storage::{Direction, KeyRange, Read};
 use types::schema::Table;
 use types::value::{DataType, Value};
@@ -61,6 +61,7 @@ pub fn row_owners(read: &dyn Read, catalog: &Catalog) -> Result<Builder> {
 pub const SETTINGS: Columns = &[
     ("user_max_bytes", DataType::BigInt),
     ("user_statements", DataType::Text),
+    ("user_log_bytes_per_hour", DataType::BigInt),
 ];
 
 /// Returns `system.settings`, which has one row.
@@ -68,8 +69,10 @@ pub fn settings(read: &dyn Read) -> storage::Result<Builder> {
     let mut table = Builder::new(SETTINGS);
     let default = ByteLimit::load(read)?.and_then(|limit| limit.default);
     let mode = sql_catalog::allow_list::setting(read)?.0.name();
-    table
-        .rows
-        .push(vec![optional_number(default), Value::Text(mode.to_owned())]);
+    table.rows.push(vec![
+        optional_number(default),
+        Value::Text(mode.to_owned()),
+        optional_number(log_limit(read)?),
+    ]);
     Ok(table)
 }

@@ -1,9 +1,9 @@
-//! Plans the changes of `user_max_bytes`. Apply counts bytes only while the cluster or a user has a
-//! limit, so these plans also begin and end the counting.
+//! Plans the changes of `user_log_bytes_per_hour` and `user_max_bytes`. Apply counts bytes only
+//! while the cluster or a user has the latter, so its plans also begin and end the counting.
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use storage::keys::{Kind, user_bytes as keys};
+use storage::keys::{Kind, meta, user_bytes as keys};
 use storage::user_bytes::ByteLimit;
 use types::Feature;
 use types::command::{CommandKind, CountBytes};
@@ -21,6 +21,21 @@ pub(in crate::plan) fn set_default(context: &Context<'_>, default: Option<u64>) 
     let value = default.map_or("unlimited".to_owned(), |bytes| bytes.to_string());
     draft.audit_object(&context.session, "ALTER SYSTEM", "user_max_bytes", &value);
     Ok(draft.into_plan(Answer::done(format!("user_max_bytes is {value}")))?)
+}
+
+/// Plans ALTER SYSTEM SET user_log_bytes_per_hour, or RESET for `None`.
+pub(in crate::plan) fn set_log_limit(context: &Context<'_>, limit: Option<u64>) -> Result<Plan> {
+    const NAME: &str = "user_log_bytes_per_hour";
+    context.require(Role::Dba, "ALTER SYSTEM")?;
+    let mut draft = Draft::default();
+    draft.require(Feature::UserLogBytes);
+    match limit {
+        Some(bytes) => draft.put(meta::user_log_bytes(), bytes.to_be_bytes().to_vec()),
+        None => draft.delete(meta::user_log_bytes()),
+    }
+    let value = limit.map_or("unlimited".to_owned(), |bytes| bytes.to_string());
+    draft.audit_object(&context.session, "ALTER SYSTEM", NAME, &value);
+    Ok(draft.into_plan(Answer::done(format!("{NAME} is {value}")))?)
 }
 
 /// Begins or ends the counting for a plan that changes the limit of one user.

@@ -24,7 +24,7 @@ use sql_syntax::statement::{Assignment, Delete, InsertValue, Update};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
-use storage::user_bytes::ByteLimit;
+use storage::user_bytes::{ByteLimit, log_limit};
 use types::ids::{ColumnId, TableId, WallTimeUs};
 use types::job::{Job, JobWork, Rewrite};
 use types::limits::DEADLINE_MAX_MS;
@@ -149,6 +149,8 @@ impl Statement<'_> {
             Some("a copy of the rows would count towards user_max_bytes")
         } else if table.row_security && context.session.role == Role::User {
             Some("policies apply to it")
+        } else if context.session.role == Role::User && log_limit(context.snapshot())?.is_some() {
+            Some("a copy of the rows would count towards user_log_bytes_per_hour")
         } else if context.session.claims.is_some() && self.may_need_claims(table) {
             Some("it may call auth.jwt()")
         } else if !table.referenced_by.is_empty() {

@@ -13,6 +13,9 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         return Ok(Statement::ChangeAllowList(ChangeAllowList::Set(mode)));
     }
     let bytes = |tokens: &mut Tokens<'_>| tokens.number("a number of bytes").map(Some);
+    if let Some(bytes) = change(tokens, "user_log_bytes_per_hour", bytes)? {
+        return Ok(Statement::SetUserLogBytes(bytes));
+    }
     match change(tokens, "user_max_bytes", bytes)? {
         Some(bytes) => Ok(Statement::SetUserMaxBytes(bytes)),
         None => session_default(tokens),

@@ -94,7 +94,7 @@ impl Statement {
             | StoreStep(_) | Notify(_) | Publish(_) | Redrive(_) | DefineGroup(_)
             | ResetGroup(_) | DropGroup(_) | Comment(_) | ChangePolicy(_) | CreateFunction(_)
             | DropFunction(_) | CreateTrigger(_) | DropTrigger(_) | SetConstraints(_)
-            | SetSessionDefault(_) | SetUserMaxBytes(_) => Class::Write,
+            | SetSessionDefault(_) | SetUserMaxBytes(_) | SetUserLogBytes(_) => Class::Write,
         }
     }
 

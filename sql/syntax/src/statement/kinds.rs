@@ -123,7 +123,9 @@ impl Statement {
             Statement::Comment(_) => "COMMENT",
             Statement::NoEffect(statement) => statement.kind,
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
-            Statement::SetSessionDefault(_) | Statement::SetUserMaxBytes(_) => "ALTER SYSTEM",
+            Statement::SetSessionDefault(_)
+            | Statement::SetUserMaxBytes(_)
+            | Statement::SetUserLogBytes(_) => "ALTER SYSTEM",
             Statement::Begin(_) => "BEGIN",
             Statement::Commit | Statement::Chain { commits: true } => "COMMIT",
             Statement::Rollback | Statement::RollbackTo(_) | Statement::Chain { .. } => "ROLLBACK",

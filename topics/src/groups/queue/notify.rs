@@ -77,6 +77,19 @@ pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Resu
     Ok(count(&search(read, command, false)?))
 }
 
+/// Returns true if all messages that a cancel would reach are cancelled already.
+pub fn is_redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<bool> {
+    for search in search(read, command, false)? {
+        for found in &search.found {
+            let place = (command.topic_id, search.group.as_str(), found.partition);
+            if !item_at(read, place, found.offset)?.is_cancelled() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
 /// Sends a signal to one message of a key, or cancels all of them, in each group that the command
 /// reaches. The signal goes to the first message that waits for it, or else to the first that is
 /// not cancelled. A group must have indexed the messages.

@@ -154,6 +154,34 @@ async fn twenty_strangers_do_not_stop_the_chat_or_a_migration() {
     drop(streams);
 }
 
+#[tokio::test]
+async fn the_example_bounds_questions_and_not_answers() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let insert = |author: &str, body: usize, message: usize| {
+        format!(
+            "INSERT INTO chat.messages (chat_id, author, body, ui_message) \
+             VALUES ('c', '{author}', repeat('é', {body}), to_json(repeat('x', {message})))"
+        )
+    };
+    let ann = root.create("ann", "user").await;
+    root.ok(EXAMPLE[0]).await;
+    ann.ok(&insert("user", 50_001, 0)).await;
+    for sql in EXAMPLE {
+        root.ok(sql).await;
+    }
+    ann.ok(&insert("user", 50_000, 200_000)).await;
+    for sql in [
+        &insert("user", 50_001, 0),
+        &insert("user", 1, 300_000),
+        "UPDATE chat.messages SET body = '', chat_id = repeat('x', 256)",
+    ] {
+        let said = ann.sql(sql).await.body.to_string();
+        assert!(said.contains("question_size"), "{sql}: {said}");
+    }
+    root.ok(&insert("agent", 200_000, 400_000)).await;
+}
+
 /// Returns the niceness of each thread for slow work whose priority was lowered.
 fn lowered_threads(pid: u32) -> Vec<i32> {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();

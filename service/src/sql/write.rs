@@ -548,8 +548,8 @@ impl<'c, 'a> Committer<'c, 'a> {
             let evaluated = self.cx.service.evaluate(evaluation, deadline);
             let mut evaluated = evaluated.await.map_err(at_this)?;
             if let Some(first) = evaluated.plan.next_round.take() {
-                if unit.commits && !self.has_locked(&first.prefix) {
-                    planned.needs_lock = Some(first.prefix);
+                if unit.commits && first.prefix.as_ref().is_some_and(|of| !self.has_locked(of)) {
+                    planned.needs_lock = first.prefix;
                     return Ok(());
                 }
                 let place = (at, unit.transaction);

@@ -8,8 +8,9 @@ use storage::Snapshot;
 /// A part of a statement. Each round changes the next rows, in the order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Round {
-    /// The prefix of the keys of all rows that the statement can change.
-    pub prefix: Vec<u8>,
+    /// The prefix of the keys of all rows that the statement can change, which the caller
+    /// should lock. None if policies hide rows of other users under that prefix.
+    pub prefix: Option<Vec<u8>>,
     /// The key at which the round begins. Empty for the first one.
     pub from: Vec<u8>,
     /// Maximum number of rows that the round changes.

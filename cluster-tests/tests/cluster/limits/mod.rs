@@ -7,6 +7,7 @@ mod hostile;
 mod idle_clients;
 mod log_bytes;
 mod message_limits;
+mod neighbours;
 mod public;
 mod reserves;
 mod runaway_queries;

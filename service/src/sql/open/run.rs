@@ -294,13 +294,11 @@ impl InTransaction<'_, '_> {
         first: Round,
         open: &mut OpenTransaction,
     ) -> Result<Evaluated> {
-        let (client, prefix) = (
-            self.cx.client(Some(&open.locks)),
-            first.prefix.clone().into(),
-        );
-        open.locks
-            .take_prefix(&client, prefix, self.cx.call)
-            .await?;
+        if let Some(prefix) = first.prefix.clone() {
+            let client = self.cx.client(Some(&open.locks));
+            let locked = open.locks.take_prefix(&client, prefix.into(), self.cx.call);
+            locked.await?;
+        }
         // If the transaction cannot move, COMMIT finds the rows that others have changed.
         let latest = self.cx.service.consensus.local_view();
         self.move_forward(open, latest.clone()).await?;

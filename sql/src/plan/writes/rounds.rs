@@ -33,8 +33,10 @@ pub(in crate::plan) fn begin(
         error.message = format!("{}. It has this limit because {obstacle}", error.message);
         return Err(error.into());
     }
+    let owner = owner(table, &context.session);
+    let may_lock = owner.is_some() || !context.permissions().is_bound(table)?;
     Ok(only(Round {
-        prefix: keys::owner_prefix(table.storage_id(), owner(table, &context.session)),
+        prefix: may_lock.then(|| keys::owner_prefix(table.storage_id(), owner)),
         from: Vec::new(),
         rows: ROUND_ROWS,
         changed: 0,

@@ -55,7 +55,7 @@ fn in_rounds(database: &Database, text: &str) -> Result<Answer, Error> {
     let mut transaction = Transaction::new(Arc::clone(&before));
     let (mut state, mut ordinal) = (Arc::clone(&before), 0);
     let mut round = Round {
-        prefix: Vec::new(),
+        prefix: None,
         from: Vec::new(),
         rows: 3,
         changed: 0,

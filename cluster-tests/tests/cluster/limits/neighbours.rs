@@ -1,0 +1,42 @@
+//! Users cannot take the tables or the threads that other users need.
+
+use cluster_tests::Cluster;
+
+use crate::transactions::open_transactions::Open;
+
+async fn ok(open: &Open<'_>, sql: &str) {
+    let reply = open.sql(sql).await;
+    assert_eq!(reply.status, 200, "{sql}: {reply:?}");
+}
+
+#[tokio::test]
+async fn a_user_whom_policies_bind_locks_no_table_against_others() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let ann = root.create_with_key("ann", "user").await;
+    let bob = root.create_with_key("bob", "user").await;
+    for (kind, table) in [("SHARED", "public.posts"), ("USER", "public.notes")] {
+        root.ok(&format!(
+            "CREATE {kind} TABLE {table} (id INT PRIMARY KEY, author TEXT, body TEXT);
+             ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;
+             CREATE POLICY own ON {table} USING (author = current_user)"
+        ))
+        .await;
+    }
+    root.ok("GRANT SELECT, UPDATE ON public.posts TO ROLE user;
+         INSERT INTO public.posts SELECT n, 'ann', '' FROM generate_series(1, 70) n")
+        .await;
+    for mode in ["SHARE", "ACCESS EXCLUSIVE"] {
+        let lock = format!("BEGIN; LOCK TABLE public.posts IN {mode} MODE; COMMIT");
+        ann.refused(&lock, 403, "PERMISSION_DENIED").await;
+        root.ok(&lock).await;
+    }
+    // Each UPDATE is too large for one plan. One would wait for the other's lock on the table.
+    root.ok("INSERT INTO public.posts SELECT n, 'bob', '' FROM generate_series(71, 140) n")
+        .await;
+    for user in [&ann, &bob] {
+        let open = Open::begin(user).await;
+        ok(&open, "LOCK TABLE public.notes NOWAIT").await;
+        ok(&open, "UPDATE public.posts SET body = repeat('x', 1000000)").await;
+    }
+}

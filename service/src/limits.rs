@@ -267,6 +267,9 @@ pub const ANONYMOUS_REQUESTS_MAX: usize = 2_048;
 /// other than simple ones of few rows, and writes that take long to plan. Beyond: they wait, and
 /// users take turns. The slow reads of subscriptions have as many threads of their own.
 pub const QUERIES_RUNNING_MAX: usize = 64;
+/// Threads beyond [`QUERIES_RUNNING_MAX`], and beyond [`RESULT_STREAMS_MAX`], for users who have no
+/// other one. Beyond: they wait too.
+pub const SPARE_THREADS_MAX: usize = 192;
 /// Statements of one user that run on separate threads at the same time. Beyond: they wait.
 pub const QUERIES_RUNNING_PER_USER_MAX: usize = 8;
 /// Statements of one user that wait for a separate thread. Beyond: 429 `RATE_LIMIT_EXCEEDED`.

@@ -50,6 +50,7 @@ impl StatementThreads {
     pub fn new(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
         let bounds = Bounds {
             running: limits::QUERIES_RUNNING_MAX,
+            spare: limits::SPARE_THREADS_MAX,
             running_per_user: limits::QUERIES_RUNNING_PER_USER_MAX,
             waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,
         };
@@ -61,6 +62,7 @@ impl StatementThreads {
     pub fn of_streams(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
         let bounds = Bounds {
             running: limits::RESULT_STREAMS_MAX,
+            spare: limits::SPARE_THREADS_MAX,
             running_per_user: limits::RESULT_STREAMS_PER_USER_MAX,
             waiting_per_user: limits::RESULT_STREAMS_WAITING_PER_USER_MAX,
         };

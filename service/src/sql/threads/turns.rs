@@ -1,5 +1,5 @@
 //! Limits how many statements run at the same time. Users take turns, no matter how many statements
-//! each of them has waiting.
+//! each of them has waiting. If all turns are taken, a user without one gets a spare turn.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,6 +15,8 @@ use crate::reserve::limit_for;
 pub struct Bounds {
     /// Running statements of all users together, with the reserve for higher roles.
     pub running: usize,
+    /// Further statements, of users who have no other one running. They have a reserve too.
+    pub spare: usize,
     /// Running statements of one user.
     pub running_per_user: usize,
     /// Waiting statements of one user.
@@ -29,21 +31,54 @@ pub struct Turns {
 }
 
 /// Invariant: a user waits only at the own limit, or at the common limit for the user's role.
+/// A user without a running statement waits only if there is no spare turn either.
 #[derive(Debug, Default)]
 struct State {
-    running: usize,
+    taken: Counts,
     /// Users with a running or waiting statement.
     users: BTreeMap<String, User>,
     /// Users with a waiting statement, in the order of their turns.
     next: VecDeque<String>,
 }
 
+/// A number of turns of each kind.
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    regular: usize,
+    spare: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Regular,
+    Spare,
+}
+
+impl Counts {
+    fn of(&mut self, kind: Kind) -> &mut usize {
+        match kind {
+            Kind::Regular => &mut self.regular,
+            Kind::Spare => &mut self.spare,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct User {
     running: usize,
     /// The user starts a statement only while fewer than this run in total.
-    all_max: usize,
+    all_max: Counts,
     waiting: VecDeque<oneshot::Sender<Turn>>,
+}
+
+impl User {
+    /// Returns the kind of turn that the user can take now, if any.
+    fn free_turn(&self, taken: Counts, per_user: usize) -> Option<Kind> {
+        if self.running < per_user && taken.regular < self.all_max.regular {
+            return Some(Kind::Regular);
+        }
+        (self.running == 0 && taken.spare < self.all_max.spare).then_some(Kind::Spare)
+    }
 }
 
 /// Permission to run a statement. Dropping it lets the next one run.
@@ -51,6 +86,7 @@ struct User {
 pub struct Turn {
     turns: Turns,
     user: String,
+    kind: Kind,
 }
 
 impl Turns {
@@ -69,14 +105,16 @@ impl Turns {
     pub async fn take(&self, user: &str, role: Role) -> Result<Turn> {
         let waiting = {
             let mut state = self.state();
-            let all_max = limit_for(role, self.bounds.running);
-            let has_room = state.running < all_max;
+            let taken = state.taken;
             let entry = state.users.entry(user.to_owned()).or_default();
-            entry.all_max = all_max;
-            if has_room && entry.running < self.bounds.running_per_user {
+            entry.all_max = Counts {
+                regular: limit_for(role, self.bounds.running),
+                spare: limit_for(role, self.bounds.spare),
+            };
+            if let Some(kind) = entry.free_turn(taken, self.bounds.running_per_user) {
                 entry.running += 1;
-                state.running += 1;
-                return Ok(self.turn(user));
+                *state.taken.of(kind) += 1;
+                return Ok(self.turn(user, kind));
             }
             entry.waiting.retain(|waiting| !waiting.is_closed());
             if entry.waiting.len() >= self.bounds.waiting_per_user {
@@ -101,28 +139,27 @@ impl Turns {
 
     /// Returns the number of running statements.
     pub fn running(&self) -> usize {
-        self.state().running
+        let taken = self.state().taken;
+        taken.regular + taken.spare
     }
 
-    fn turn(&self, user: &str) -> Turn {
+    fn turn(&self, user: &str, kind: Kind) -> Turn {
         Turn {
             turns: self.clone(),
             user: user.to_owned(),
+            kind,
         }
     }
 
     /// Ends one turn of `user` and grants the turns that are free now.
-    fn give_back(&self, user: &str) {
+    fn give_back(&self, user: &str, kind: Kind) {
         let mut refused = Vec::new();
         let mut state = self.state();
-        state.end(user);
-        while state.running < self.bounds.running {
-            let Some((user, waiting)) = state.start_next(self.bounds.running_per_user) else {
-                break;
-            };
+        state.end(user, kind);
+        while let Some((user, kind, waiting)) = state.start_next(self.bounds.running_per_user) {
             // Dropping a turn takes the lock, so keep a turn that nobody waits for until the lock
             // is released.
-            if let Err(turn) = waiting.send(self.turn(&user)) {
+            if let Err(turn) = waiting.send(self.turn(&user, kind)) {
                 refused.push(turn);
                 break;
             }
@@ -139,8 +176,8 @@ impl Turns {
 }
 
 impl State {
-    fn end(&mut self, user: &str) {
-        self.running -= 1;
+    fn end(&mut self, user: &str, kind: Kind) {
+        *self.taken.of(kind) -= 1;
         if let Some(entry) = self.users.get_mut(user) {
             entry.running -= 1;
             if entry.running == 0 && entry.waiting.is_empty() {
@@ -149,14 +186,14 @@ impl State {
         }
     }
 
-    /// Counts the next turn as taken. Returns its user and the waiting statement.
-    fn start_next(&mut self, per_user: usize) -> Option<(String, oneshot::Sender<Turn>)> {
+    /// Counts the next turn as taken. Returns its user, its kind and the waiting statement.
+    fn start_next(&mut self, per_user: usize) -> Option<(String, Kind, oneshot::Sender<Turn>)> {
         loop {
-            let (users, all) = (&mut self.users, self.running);
-            let at = self.next.iter().position(|name| {
-                let entry = users.get(name);
-                entry.is_some_and(|entry| entry.running < per_user && all < entry.all_max)
-            })?;
+            let (users, taken) = (&mut self.users, self.taken);
+            let (at, kind) =
+                self.next.iter().enumerate().find_map(|(at, name)| {
+                    Some((at, users.get(name)?.free_turn(taken, per_user)?))
+                })?;
             let name = self.next.remove(at)?;
             let entry = users.get_mut(&name)?;
             entry.waiting.retain(|waiting| !waiting.is_closed());
@@ -167,18 +204,18 @@ impl State {
                 continue;
             };
             entry.running += 1;
-            self.running += 1;
+            *self.taken.of(kind) += 1;
             if !entry.waiting.is_empty() {
                 self.next.push_back(name.clone());
             }
-            return Some((name, waiting));
+            return Some((name, kind, waiting));
         }
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.turns.give_back(&self.user);
+        self.turns.give_back(&self.user, self.kind);
     }
 }
 
@@ -190,6 +227,7 @@ mod tests {
 
     const BOUNDS: Bounds = Bounds {
         running: 3,
+        spare: 0,
         running_per_user: 2,
         waiting_per_user: 3,
     };
@@ -271,6 +309,20 @@ mod tests {
     }
 
     #[test]
+    fn a_user_without_a_turn_gets_a_spare_one() {
+        let turns = Turns::new(Bounds { spare: 2, ..BOUNDS });
+        let _regular = ["alice", "alice", "bob"].map(|user| taken(&turns, user));
+        assert!(turns.take("bob", Role::User).now_or_never().is_none());
+        let first = taken(&turns, "carol");
+        let mut second = Box::pin(turns.take("carol", Role::User));
+        assert!(second.as_mut().now_or_never().is_none());
+        let _last = taken(&turns, "dave");
+        assert!(turns.take("eve", Role::User).now_or_never().is_none());
+        drop(first);
+        assert!(second.now_or_never().is_some());
+    }
+
+    #[test]
     fn a_turn_is_never_lost() {
         let turns = Turns::new(BOUNDS);
         let running = [taken(&turns, "alice"), taken(&turns, "alice")];
@@ -283,6 +335,6 @@ mod tests {
         // This statement was granted a turn, and is dropped without using it.
         drop(got);
         let state = turns.state();
-        assert_eq!((state.running, state.users.len()), (0, 0));
+        assert_eq!((state.taken.regular, state.users.len()), (0, 0));
     }
 }

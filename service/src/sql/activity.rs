@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use sql::query::{ActivityRow, ActivityScope};
 use sql::{Parsed, Statement};
 use types::ids::{NodeId, WallTimeUs};
+use types::limits::NAME_MAX_BYTES;
 use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
@@ -176,6 +177,7 @@ impl Listed {
             pid: Some(self.pid),
             node_id,
             user: self.user.clone(),
+            acts_as: self.acts_as(),
             ip: self.ip.clone(),
             state: "active".into(),
             query: self.text(),
@@ -183,6 +185,17 @@ impl Listed {
             duration_ms: millis(self.began.elapsed()),
             in_transaction: self.in_transaction,
         }
+    }
+
+    /// Returns the users of those EXECUTE AS USER that [`Listed::text`] can show.
+    fn acts_as(&self) -> Vec<String> {
+        let all = self.statements.iter().enumerate();
+        let users = all.filter_map(|(at, statement)| match statement {
+            Statement::ExecuteAs(execute) => execute.user(self.request.params_of(at)).ok(),
+            _ => None,
+        });
+        let shown = users.take(ACTIVITY_TEXT_MAX_BYTES / "EXECUTE AS USER".len());
+        shown.filter(|user| user.len() <= NAME_MAX_BYTES).collect()
     }
 
     /// Returns the beginning of the text. For a request that may contain a password, it returns
@@ -212,6 +225,11 @@ impl Running {
     /// Returns the text that `system.activity` shows.
     pub fn text(&self) -> String {
         self.listed.text()
+    }
+
+    /// Returns the users whose PURGE hides that text, besides the caller.
+    pub fn acts_as(&self) -> Vec<String> {
+        self.listed.acts_as()
     }
 
     /// Returns a value with which another task can cancel the request.

@@ -145,3 +145,24 @@ async fn a_block_sets_passwords_and_does_not_show_them() {
     assert!(rows.to_string().contains("DO; SELECT"), "{reply:?}");
     clients::connect(&cluster, 0, "bob", "another secret").await;
 }
+
+#[tokio::test]
+async fn a_purge_erases_the_statements_of_its_user() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let ann = root.create_with_key("ann", "user").await;
+    let slow = "SELECT pg_sleep(1), 'secret'";
+    let for_ann = format!("EXECUTE AS USER 'ann' ({slow})");
+    tokio::join!(ann.ok(slow), root.ok(&for_ann), root.ok(slow));
+    let open = Open::begin(&ann).await;
+    assert_eq!(open.sql("SELECT 'secret'").await.status, 200);
+    let secrets = "SELECT user_id, query FROM system.activity WHERE query ~ 'secre[t]'";
+    assert_eq!(root.rows(secrets).await.len(), 4);
+    root.ok("DROP USER ann PURGE").await;
+    assert_eq!(root.cells(secrets).await, json!([["root", slow]]));
+
+    // A later account of that name is listed, and dropping it brings nothing back.
+    root.create_with_key("ann", "user").await.ok(slow).await;
+    root.ok("DROP USER ann").await;
+    assert_eq!(root.rows(secrets).await.len(), 2);
+}

@@ -23,6 +23,7 @@ impl OpenTransactions {
                 pid: Some(entry.pid),
                 node_id,
                 user: entry.user.clone(),
+                acts_as: open.last_acts_as.clone(),
                 ip: entry.ip.clone(),
                 state: state.into(),
                 query: open.last_query.clone(),

@@ -71,6 +71,8 @@ pub struct OpenTransaction {
     pub has_snapshot: bool,
     /// The text of the last request, for `system.activity`.
     last_query: String,
+    /// The users whom that request names in EXECUTE AS USER.
+    last_acts_as: Vec<String>,
     /// The numbers that the transaction's statements took from sequences, for `currval` and
     /// `lastval`.
     pub sequences: Arc<SequenceSession>,
@@ -466,6 +468,7 @@ impl OpenTransactions {
             namespace: None,
             failed: false,
             last_query: "BEGIN".into(),
+            last_acts_as: Vec::new(),
             sequences: Arc::default(),
             grants,
             loaded,

@@ -97,6 +97,7 @@ impl InTransaction<'_, '_> {
         }
         if let Some(open) = self.entered.held.as_deref_mut().and_then(Option::as_mut) {
             open.last_query = self.cx.running.text();
+            open.last_acts_as = self.cx.running.acts_as();
             open.sequences.remember(&self.cx.call.session.numbers);
             self.cx.state.sequences = Arc::clone(&open.sequences);
         }

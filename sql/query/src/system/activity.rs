@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 use sql_catalog::catalog::Catalog;
 use sql_catalog::session::Session;
 use sql_catalog::work;
-use storage::Read;
-use types::ids::{NodeId, WallTimeUs};
+use storage::keys::catalog::dropped_user;
+use storage::{Read, purges};
+use types::ids::{NodeId, Version, WallTimeUs};
 use types::schema::Role;
 use types::value::{DataType, Value};
 
@@ -33,6 +34,9 @@ pub struct ActivityRow {
     pub node_id: NodeId,
     /// The user who logged in.
     pub user: String,
+    /// The users whom the request names in EXECUTE AS USER. Earlier releases send none.
+    #[serde(default)]
+    pub acts_as: Vec<String>,
     /// The client's address.
     pub ip: Option<String>,
     /// `active`, `idle in transaction`, `idle in transaction (aborted)` or `finished`.
@@ -74,6 +78,24 @@ impl ActivityScope {
     }
 }
 
+impl ActivityRow {
+    /// Returns true if PURGE has erased one of the row's users since the row began.
+    fn is_purged(&self, read: &dyn Read) -> storage::Result<bool> {
+        for user in self.acts_as.iter().chain([&self.user]) {
+            let stored = read.get(&dropped_user(user))?;
+            let mark = stored.as_deref().and_then(Version::split);
+            // The time is the end of a purge. A plain DROP USER replaces it with the creation of
+            // that account, which lies between all earlier purges and the account's statements.
+            match mark.and_then(|(_, time)| <[u8; 8]>::try_from(time).ok()) {
+                Some(purges::UNFINISHED) => return Ok(true),
+                Some(time) if self.started_at < WallTimeUs::from_be_bytes(time) => return Ok(true),
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
+}
+
 /// Lists the activity that the session may see.
 pub(super) fn activity(
     rows: Vec<ActivityRow>,
@@ -88,7 +110,14 @@ pub(super) fn activity(
     };
     let number = |number: u64| Value::BigInt(i64::try_from(number).unwrap_or(i64::MAX));
     let mut table = Builder::new(ACTIVITY);
-    for row in rows.into_iter().filter(|row| Some(row.started_at) >= since) {
+    for mut row in rows.into_iter().filter(|row| Some(row.started_at) >= since) {
+        if row.is_purged(read)? {
+            if row.pid.is_none() {
+                continue;
+            }
+            // Keep the row, so that an administrator can still cancel its work.
+            (row.query, row.ip) = (String::new(), None);
+        }
         table.rows.push(vec![
             row.pid.map_or(Value::Null, Value::Int),
             number(row.node_id),

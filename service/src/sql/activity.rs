@@ -1,23 +1,26 @@
 //! The statements that run on this node, and the latest slow ones.
+//!
+//! A request stays listed until it has ended and its threads are free.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use sql::query::{ActivityRow, ActivityScope};
 use sql::{Parsed, Statement};
+use tokio::task::futures::TaskLocalFuture;
 use types::ids::{NodeId, WallTimeUs};
 use types::limits::NAME_MAX_BYTES;
 use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
 use crate::access::locked_out;
-use crate::call::Call;
+use crate::call::{Call, new_request};
 use crate::limits::{
     ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
 };
@@ -32,8 +35,11 @@ pub(super) fn pid_of(call: &Call, transaction: Option<&str>) -> i32 {
         return call.session.backend_pid;
     }
     let transaction = transaction.and_then(|id| ulid::Ulid::from_string(id).ok());
-    // The last bytes of a ULID are random.
-    let [.., a, b, c, d] = transaction.map_or(call.request, |id| id.to_bytes());
+    pid_from(transaction.map_or(call.request, |id| id.to_bytes()))
+}
+
+/// Returns the process id for a ULID, whose last bytes are random.
+fn pid_from([.., a, b, c, d]: [u8; 16]) -> i32 {
     (i32::from_be_bytes([a, b, c, d]) & i32::MAX).max(1)
 }
 
@@ -66,6 +72,8 @@ struct Listed {
     /// The error that ends the request, once it is cancelled.
     cancellation: OnceLock<Box<Error>>,
     waker: AtomicWaker,
+    /// True if only a thread is left, which was told to stop.
+    has_ended: AtomicBool,
 }
 
 /// Cancels a request, if it is still running. The default cancels nothing.
@@ -82,10 +90,32 @@ impl Canceller {
 }
 
 /// Lists a request until it is dropped.
-pub(super) struct Running {
+pub(super) struct Entry {
     lists: Arc<Lists>,
     number: u64,
     listed: Arc<Listed>,
+}
+
+tokio::task_local! {
+    /// The request that this task runs, see [`Running::with_threads`].
+    static REQUEST: Arc<Entry>;
+}
+
+/// Keeps the work of a thread listed. The thread and the task that waits for it each have a clone.
+#[derive(Clone)]
+pub(super) struct Listing(Arc<OnceLock<Arc<Entry>>>);
+
+impl Listing {
+    /// Returns the listing of the request that this task runs. It is empty for other work.
+    pub fn of_task() -> Listing {
+        let entry = REQUEST.try_with(|entry| OnceLock::from(Arc::clone(entry)));
+        Listing(Arc::new(entry.unwrap_or_default()))
+    }
+}
+
+/// A request that has not ended.
+pub(super) struct Running {
+    entry: Arc<Entry>,
     /// True if the current statement may have been proposed.
     is_committing: AtomicBool,
 }
@@ -109,7 +139,7 @@ impl Activity {
         now: WallTimeUs,
     ) -> Result<Running> {
         let (caller, transaction) = (call.caller()?, call.session.transaction.as_deref());
-        let listed = Arc::new(Listed {
+        let entry = self.list(Listed {
             pid: pid_of(call, transaction),
             user: caller.user.clone(),
             ip: caller.ip.clone(),
@@ -120,14 +150,47 @@ impl Activity {
             started_at: now,
             cancellation: OnceLock::new(),
             waker: AtomicWaker::new(),
+            has_ended: AtomicBool::new(false),
         });
+        Ok(Running {
+            entry,
+            is_committing: AtomicBool::new(false),
+        })
+    }
+
+    /// Lists work that nobody waits for any more under this text, unless its thread is free or it
+    /// belongs to a listed request.
+    pub fn abandon(&self, listing: &Listing, user: &str, text: &str, began: Instant) {
+        if Arc::strong_count(&listing.0) == 1 {
+            return;
+        }
+        listing.0.get_or_init(|| {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            let started_at = now.saturating_sub(began.elapsed()).as_micros();
+            self.list(Listed {
+                pid: pid_from(new_request()),
+                user: user.to_owned(),
+                ip: None,
+                request: Arc::new(BoundStatement::of_text(text.to_owned())),
+                statements: Parsed::default(),
+                in_transaction: false,
+                began,
+                started_at: started_at.try_into().unwrap_or(WallTimeUs::MAX),
+                cancellation: OnceLock::new(),
+                waker: AtomicWaker::new(),
+                has_ended: AtomicBool::new(true),
+            })
+        });
+    }
+
+    fn list(&self, listed: Listed) -> Arc<Entry> {
+        let listed = Arc::new(listed);
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
         self.0.running.lock().insert(number, Arc::clone(&listed));
-        Ok(Running {
+        Arc::new(Entry {
             lists: Arc::clone(&self.0),
             number,
             listed,
-            is_committing: AtomicBool::new(false),
         })
     }
 
@@ -148,7 +211,8 @@ impl Activity {
     pub fn cancel(&self, pid: i32, scope: &ActivityScope) -> bool {
         let mut is_found = false;
         for listed in self.0.running.lock().values() {
-            if listed.pid == pid && scope.includes(&listed.user) {
+            let has_ended = listed.has_ended.load(Ordering::Relaxed);
+            if listed.pid == pid && !has_ended && scope.includes(&listed.user) {
                 listed.cancel(SqlState::Cancelled.failed(CANCELLED));
                 is_found = true;
             }
@@ -222,19 +286,24 @@ impl Listed {
 }
 
 impl Running {
+    /// Runs a part of the request. The threads that it starts keep the request listed.
+    pub fn with_threads<F: Future>(&self, part: F) -> TaskLocalFuture<Arc<Entry>, F> {
+        REQUEST.scope(Arc::clone(&self.entry), part)
+    }
+
     /// Returns the text that `system.activity` shows.
     pub fn text(&self) -> String {
-        self.listed.text()
+        self.entry.listed.text()
     }
 
     /// Returns the users whose PURGE hides that text, besides the caller.
     pub fn acts_as(&self) -> Vec<String> {
-        self.listed.acts_as()
+        self.entry.listed.acts_as()
     }
 
     /// Returns a value with which another task can cancel the request.
     pub fn canceller(&self) -> Canceller {
-        Canceller(Arc::downgrade(&self.listed))
+        Canceller(Arc::downgrade(&self.entry.listed))
     }
 
     /// Notes that the current statement is about to be proposed. It cannot be cancelled any more,
@@ -248,8 +317,8 @@ impl Running {
     pub fn cancelled(&self) -> impl Future<Output = Error> {
         self.is_committing.store(false, Ordering::Relaxed);
         poll_fn(|context| {
-            self.listed.waker.register(context.waker());
-            match self.listed.cancellation.get() {
+            self.entry.listed.waker.register(context.waker());
+            match self.entry.listed.cancellation.get() {
                 Some(error) if !self.is_committing.load(Ordering::Relaxed) => {
                     Poll::Ready(Error::clone(error))
                 }
@@ -260,6 +329,12 @@ impl Running {
 }
 
 impl Drop for Running {
+    fn drop(&mut self) {
+        self.entry.listed.has_ended.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Entry {
     fn drop(&mut self) {
         self.lists.running.lock().remove(&self.number);
         // A long poll is not slow.

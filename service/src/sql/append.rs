@@ -88,7 +88,7 @@ impl Handler for Append {
         };
         let response = tokio::select! {
             biased;
-            response = appending.run(&writes) => response?,
+            response = running.with_threads(appending.run(&writes)) => response?,
             error = running.cancelled() => return Err(error.into()),
         };
         Ok(Reply::json(&response, index)?)

@@ -2,6 +2,7 @@
 //! while their query runs are in `streamed.rs`.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -269,7 +270,9 @@ impl SqlService {
             index: 0,
             room: RESULT_MAX_BYTES,
         };
-        batch::run(cx).await
+        // The future is large, so pin it instead of moving it.
+        let batch = pin!(batch::run(cx));
+        running.with_threads(batch).await
     }
 }
 

@@ -116,6 +116,8 @@ impl SqlService {
         let memory = Arc::new(Shares::new(STATEMENT_MEMORY_MAX_BYTES));
         let locks = Locks::new(consensus.applied_watch());
         let roles = accounts.roles();
+        let activity = Activity::new(consensus.raft().node_id());
+        let threads = StatementThreads::new(memory, roles.clone(), activity.clone());
         SqlService {
             accounts,
             catalog,
@@ -125,9 +127,9 @@ impl SqlService {
             topics,
             jobs,
             contention: Contention::default(),
-            threads: Arc::new(StatementThreads::new(Arc::clone(&memory), roles.clone())),
-            streams: StatementThreads::of_streams(memory, roles.clone()),
-            activity: Activity::new(consensus.raft().node_id()),
+            streams: threads.for_streams(),
+            threads: Arc::new(threads),
+            activity,
             open: OpenTransactions::new(locks.clone(), spills.clone(), roles.clone()),
             spills,
             sessions: LockSessions::new(consensus.clone(), locks.clone(), roles),

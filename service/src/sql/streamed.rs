@@ -136,7 +136,7 @@ impl SqlService {
         let work = query.run(self.consensus.clone(), sender);
         // `work` sends the result itself, so ignore what the thread returns.
         let started = self.streams.start(&user.name, call.deadline, work, drop);
-        let running = started.await?;
+        let running = listed.with_threads(started).await?;
         let first = tokio::select! {
             first = running.wait_for(call.deadline, made.recv()) => first,
             error = listed.cancelled() => Err(error),

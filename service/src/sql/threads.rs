@@ -22,6 +22,7 @@ use types::{Error, ErrorCode, Result};
 
 use self::turns::{Bounds, Turns};
 use self::workers::Workers;
+use super::activity::{Activity, Listing};
 use crate::consensus::too_late;
 use crate::limits;
 use crate::reserve::Roles;
@@ -42,37 +43,41 @@ pub struct StatementThreads {
     memory: Arc<Shares>,
     roles: Roles,
     workers: Workers,
+    activity: Activity,
+    /// The text in `system.activity` for abandoned work that belongs to no listed request.
+    label: &'static str,
 }
 
 impl StatementThreads {
     /// Creates threads for statements. `memory` is the memory that all statements of the node
     /// share.
-    pub fn new(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
+    pub(super) fn new(memory: Arc<Shares>, roles: Roles, activity: Activity) -> StatementThreads {
         let bounds = Bounds {
             running: limits::QUERIES_RUNNING_MAX,
             spare: limits::SPARE_THREADS_MAX,
             running_per_user: limits::QUERIES_RUNNING_PER_USER_MAX,
             waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,
         };
-        StatementThreads::within(bounds, memory, roles)
+        StatementThreads::within(bounds, memory, roles, activity)
     }
 
     /// Creates threads for streamed results. They have their own limits, because a slow client
     /// keeps its thread busy, but share the memory with other statements.
-    pub fn of_streams(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
+    pub fn for_streams(&self) -> StatementThreads {
         let bounds = Bounds {
             running: limits::RESULT_STREAMS_MAX,
             spare: limits::SPARE_THREADS_MAX,
             running_per_user: limits::RESULT_STREAMS_PER_USER_MAX,
             waiting_per_user: limits::RESULT_STREAMS_WAITING_PER_USER_MAX,
         };
-        StatementThreads::within(bounds, memory, roles)
+        self.others(bounds)
     }
 
     /// Creates threads for the slow reads of subscriptions. They take no turns from these
     /// statements and never lower their priority, but share the memory with them.
     pub fn for_subscriptions(&self) -> StatementThreads {
-        let mut threads = StatementThreads::new(Arc::clone(&self.memory), self.roles.clone());
+        let mut threads = self.others(self.turns.bounds());
+        threads.label = "(subscription)";
         threads.crowd = Crowd {
             turns: Arc::new([threads.turns.clone(), self.turns.clone()]),
             niceness: SUBSCRIPTION_NICENESS,
@@ -80,7 +85,18 @@ impl StatementThreads {
         threads
     }
 
-    fn within(bounds: Bounds, memory: Arc<Shares>, roles: Roles) -> StatementThreads {
+    /// Creates further threads, which share the memory with these.
+    fn others(&self, bounds: Bounds) -> StatementThreads {
+        let (memory, roles) = (Arc::clone(&self.memory), self.roles.clone());
+        StatementThreads::within(bounds, memory, roles, self.activity.clone())
+    }
+
+    fn within(
+        bounds: Bounds,
+        memory: Arc<Shares>,
+        roles: Roles,
+        activity: Activity,
+    ) -> StatementThreads {
         let turns = Turns::new(bounds);
         StatementThreads {
             crowd: Crowd {
@@ -91,6 +107,8 @@ impl StatementThreads {
             memory,
             roles,
             workers: Workers::default(),
+            activity,
+            label: "(preparation)",
         }
     }
 
@@ -143,7 +161,12 @@ impl StatementThreads {
             priority: Arc::default(),
             crowd: (role == Role::User).then(|| self.crowd.clone()),
             began: Instant::now(),
+            listing: Listing::of_task(),
+            activity: self.activity.clone(),
+            user: user.to_owned(),
+            label: self.label,
         };
+        let listing = running.listing.clone();
         let (cancelled, priority) = (running.cancelled.clone(), running.priority.clone());
         let share = self.memory.of(user, role);
         let run = move || {
@@ -157,7 +180,7 @@ impl StatementThreads {
             let may_continue = priority.state().niceness.is_none() && began.elapsed() <= kept_max;
             // Release the turn first, so that a waiting statement starts before the client gets
             // this result and sends its next statement.
-            drop(turn);
+            drop((turn, listing));
             end(done);
             may_continue
         };
@@ -190,6 +213,10 @@ pub struct Running {
     /// None for roles above `user`.
     crowd: Option<Crowd>,
     began: Instant,
+    listing: Listing,
+    activity: Activity,
+    user: String,
+    label: &'static str,
 }
 
 impl Running {
@@ -234,6 +261,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        self.activity
+            .abandon(&self.listing, &self.user, self.label, self.began);
         self.cancelled.store(true, Ordering::Relaxed);
         self.priority.lower(NICENESS);
         self.give_way();
@@ -326,13 +355,17 @@ impl Thread {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use sql::query::ActivityScope;
 
     use super::*;
+    use crate::call::{Call, Caller};
+    use crate::handler::Handler;
+    use crate::sql::{BoundStatement, Sql};
 
     /// Work that occupies its thread until this is dropped.
     struct Busy {
         running: Running,
-        _end: oneshot::Sender<()>,
+        end: oneshot::Sender<()>,
     }
 
     impl Busy {
@@ -342,7 +375,7 @@ mod tests {
             let started = threads.start(user, deadline(), ended, drop).await;
             let mut running = started.unwrap();
             running.began -= Duration::from_millis(limits::QUERY_PRIORITY_MS);
-            Busy { running, _end: end }
+            Busy { running, end }
         }
 
         /// Starts as much work as one user can have.
@@ -373,7 +406,40 @@ mod tests {
             "worker" => Role::Service,
             _ => Role::User,
         });
-        StatementThreads::new(Arc::new(Shares::new(1 << 30)), roles)
+        StatementThreads::new(Arc::new(Shares::new(1 << 30)), roles, Activity::new(1))
+    }
+
+    #[tokio::test]
+    async fn abandoned_work_is_listed_until_its_thread_is_free() {
+        let statements = statements();
+        let active = || -> Vec<String> {
+            let rows = statements.activity.rows(&ActivityScope::All).into_iter();
+            let rows = rows.filter(|row| row.state == "active");
+            rows.map(|row| row.query).collect()
+        };
+        let mut call = Call::new(Sql::OPERATION, bytes::Bytes::new());
+        call.caller = Some(Caller {
+            user: "ann".into(),
+            issued_at: 0,
+            credentials: None,
+            expires_at: None,
+            ip: None,
+            claims: None,
+        });
+        let text = Arc::new(BoundStatement::of_text("SELECT 1".into()));
+        let request = statements
+            .activity
+            .begin(&call, &text, &Default::default(), 0);
+        let request = request.unwrap();
+        let query = request.with_threads(Busy::start(&statements, "ann")).await;
+        let read = Busy::start(&statements.for_subscriptions(), "ann").await;
+        assert_eq!(active(), ["SELECT 1"]);
+        drop((request, query.running, read.running));
+        assert_eq!(active(), ["SELECT 1", "(subscription)"]);
+        drop((query.end, read.end));
+        while !active().is_empty() {
+            tokio::task::yield_now().await;
+        }
     }
 
     #[tokio::test]

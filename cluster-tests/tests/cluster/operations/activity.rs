@@ -66,6 +66,9 @@ async fn only_its_user_and_administrators_see_and_cancel_a_statement() {
             "{reply:?}"
         );
         assert_eq!(error["maybe_applied"], false);
+        let active = "SELECT pid FROM system.activity WHERE user_id = 'alice' AND state = 'active'";
+        let is_free = async || root.rows(active).await.is_empty().then_some(());
+        until("the thread is free", Duration::from_secs(20), is_free).await;
     }
     assert_eq!(alice.cells("SELECT id FROM public.t").await, json!([]));
     assert_eq!(cancel(&root, &urls[0], &json!(0)).await, false);

@@ -137,6 +137,11 @@ impl Turns {
         })
     }
 
+    /// Returns the limits.
+    pub fn bounds(&self) -> Bounds {
+        self.bounds
+    }
+
     /// Returns the number of running statements.
     pub fn running(&self) -> usize {
         let taken = self.state().taken;

@@ -34,6 +34,7 @@ pub mod handler;
 pub mod inject;
 pub mod jobs;
 pub mod live;
+pub mod memory;
 pub mod operation;
 pub mod operations;
 pub mod quorum;

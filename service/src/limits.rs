@@ -9,6 +9,27 @@ use types::limits::{KIB, MIB, PARTITIONS_MAX, RESULT_MAX_BYTES};
 /// it, and less while others use it. Beyond: 429 `RATE_LIMIT_EXCEEDED`, or 503 `OVERLOADED` if none
 /// is free.
 pub const BODIES_MAX_BYTES: usize = 256 * MIB;
+/// Memory for the syntax trees of all requests on one node. One user can use at most half of it,
+/// and less while others use it. Beyond: a request waits without its trees, and gets 429
+/// `RATE_LIMIT_EXCEEDED` at its deadline.
+pub const TREES_MAX_BYTES: usize = 512 * MIB;
+/// Size up to which the trees of a request do not count, so that COMMIT and a cancel never wait.
+pub const TREES_SMALL_BYTES: usize = 64 * KIB;
+/// Size from which a request that would wait uses the trees of its user's request with the same
+/// text. A PostgreSQL session can parse a statement twice, and would otherwise wait for itself.
+pub const TREES_SHARED_BYTES: usize = MIB;
+/// Memory for the parameters, plans, results and unsent responses of all requests on one node,
+/// except for those within `BODY_SMALL_BYTES`. Users share it like [`TREES_MAX_BYTES`]. Beyond: 429
+/// `RATE_LIMIT_EXCEEDED`; a streamed result waits.
+pub const RESULTS_MAX_BYTES: usize = 768 * MIB;
+/// Part of each of these two limits that a user gets even if others have taken all of it.
+pub const USER_MEMORY_MIN_BYTES: usize = MIB;
+/// Size of the pieces in which a connection gets a large response.
+pub const RESPONSE_PIECE_BYTES: usize = 64 * KIB;
+/// Texts above `SQL_INLINE_MAX_BYTES` that a node parses at the same time, at most one for each
+/// user, because the size of a tree is known only afterwards. Beyond: they wait, and users take
+/// turns.
+pub const LONG_TEXTS_MAX: usize = 4;
 /// Maximum number of writes in one request that appends to tables in memory. Beyond: 400
 /// `INVALID_INPUT`.
 pub const APPEND_WRITES_MAX: usize = 1_000;

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireFrontendMessage;
 use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec};
@@ -113,6 +115,10 @@ pub fn begin_next(socket: &mut Connection, session: Option<&Session>) {
     } else if let Some(session) = session {
         bounded.held = Some(session.memory.nothing());
         session.socket.get_or_init(|| bounded.socket.watch());
+        bounded.lock_out = session
+            .until_locked_out()
+            .map(Mutex::new)
+            .map(LockOut::Awaited);
         drop(bounded.starting.take());
     }
 }
@@ -137,6 +143,15 @@ pub struct Bounded {
     refused: Option<Error>,
     /// Largest number of bytes in a buffer since the last message.
     largest: usize,
+    /// None before the login.
+    lock_out: Option<LockOut>,
+}
+
+/// Tells whether the user of a connection is locked out.
+enum LockOut {
+    /// The mutex is never locked. It makes the connection `Sync`, as pgwire requires.
+    Awaited(Mutex<BoxFuture<'static, Error>>),
+    Happened,
 }
 
 impl Bounded {
@@ -148,7 +163,27 @@ impl Bounded {
             held: None,
             refused: None,
             largest: 0,
+            lock_out: None,
         }
+    }
+
+    /// Fails a write that has to wait, once the user is locked out. A client that reads nothing
+    /// would otherwise keep its connection and its results.
+    fn unless_locked_out<T>(
+        &mut self,
+        written: Poll<io::Result<T>>,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<T>> {
+        let (Poll::Pending, Some(lock_out)) = (&written, &mut self.lock_out) else {
+            return written;
+        };
+        if let LockOut::Awaited(event) = lock_out
+            && event.get_mut().poll_unpin(context).is_pending()
+        {
+            return Poll::Pending;
+        }
+        *lock_out = LockOut::Happened;
+        Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
     }
 
     /// Checks that the current message may have more bytes. The limit is lower until the client has
@@ -200,15 +235,18 @@ impl AsyncWrite for Bounded {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.largest = self.largest.max(bytes.len());
-        Pin::new(&mut *self.socket.stream()).poll_write(context, bytes)
+        let written = Pin::new(&mut *self.socket.stream()).poll_write(context, bytes);
+        self.unless_locked_out(written, context)
     }
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.socket.stream()).poll_flush(context)
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = Pin::new(&mut *self.socket.stream()).poll_flush(context);
+        self.unless_locked_out(written, context)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.socket.stream()).poll_shutdown(context)
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = Pin::new(&mut *self.socket.stream()).poll_shutdown(context);
+        self.unless_locked_out(written, context)
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use service::sql::Trees;
+use sql::Statement;
 use sql::names::QualifiedName;
 use sql::param::TypeText;
 use sql::parse::SetConfig;
 use sql::statement::{
     AdvisoryAction, AdvisoryCall, CursorStatement, SessionStatement, TransactionModes,
 };
-use sql::{Parsed, Statement};
 use types::erased::Erased;
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use types::trace::TraceParent;
@@ -20,7 +21,7 @@ pub struct Sent<'a> {
     /// The text, as the client has sent it.
     pub text: &'a str,
     /// The statement, for the SQL service of this node. There is exactly one.
-    pub parsed: Erased<Parsed>,
+    pub parsed: Erased<Trees>,
     /// What the session does with it.
     pub action: Action,
     /// The trace that the client has named in a comment, which is not part of `text`.
@@ -75,8 +76,8 @@ impl<'a> Sent<'a> {
     ///
     /// # Errors
     /// INVALID_SQL if there are several.
-    pub fn new(text: &'a str, parsed: Parsed) -> Result<Sent<'a>> {
-        let [statement] = &*parsed else {
+    pub fn new(text: &'a str, parsed: Trees) -> Result<Sent<'a>> {
+        let [statement] = &parsed[..] else {
             return Err(Error::new(
                 ErrorCode::InvalidSql,
                 "expected a single statement",
@@ -244,7 +245,8 @@ mod tests {
     use super::*;
 
     fn sent(text: &str) -> Sent<'_> {
-        Sent::new(text, sql::parse(text).expect(text).into()).expect(text)
+        let parsed = sql::Parsed::from(sql::parse(text).expect(text));
+        Sent::new(text, parsed.into()).expect(text)
     }
 
     #[test]

@@ -324,7 +324,13 @@ pub fn closing(mut response: Response) -> Response {
 
 /// Converts a reply to an HTTP response. `node_id` is 0 if this node has no id yet.
 pub fn response(reply: Reply, node_id: u64) -> Response {
-    let mut response = Response::new(Body::from(reply.body.json()));
+    let body = Body::from(reply.body.json());
+    response_with(reply, body, node_id)
+}
+
+/// Same as [`response`], with a body that sends the JSON of the reply.
+pub fn response_with(reply: Reply, body: Body, node_id: u64) -> Response {
+    let mut response = Response::new(body);
     *response.status_mut() =
         StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let map = response.headers_mut();

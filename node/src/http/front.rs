@@ -22,6 +22,7 @@ use wire::headers::Consistency;
 use super::call::{Incoming, closing, discard, read_body, response};
 use super::cors::origin_of;
 use super::form;
+use super::unsent::counted;
 use crate::metrics::{self, Scrape};
 
 /// The state that all handlers share. Clones are cheap.
@@ -114,29 +115,30 @@ impl Front {
         let operation = incoming.operation;
         let began = Instant::now();
         let mut all_read = true;
-        let reply = match self.call(incoming, None, &mut content).await {
+        let response = match self.call(incoming, None, &mut content).await {
             Ok(Admitted::Call {
                 edge,
                 call,
                 files,
-                slot: _slot,
+                slot,
             }) => {
                 let files = files.map(|files| *files);
-                edge.dispatcher.serve_with_files(*call, files).await
+                let reply = edge.dispatcher.serve_with_files(*call, files).await;
+                counted(reply, incoming, &edge, slot.user())
             }
-            Ok(Admitted::Answered(reply)) => reply,
+            Ok(Admitted::Answered(reply)) => response(reply, self.node_id()),
             Err(error) => {
                 if let Content::Stream(body) = content {
                     all_read = discard(&incoming.headers, body).await;
                 }
                 let took_ms = began.elapsed().as_secs_f64() * 1_000.0;
-                Reply::error(&error, operation.error_shape(), took_ms)
+                let reply = Reply::error(&error, operation.error_shape(), took_ms);
+                response(reply, self.node_id())
             }
         };
         self.0
             .metrics
-            .request(operation, reply.status, began.elapsed());
-        let response = response(reply, self.node_id());
+            .request(operation, response.status().as_u16(), began.elapsed());
         if all_read {
             response
         } else {
@@ -261,7 +263,17 @@ impl Front {
             }
             Ok(Admitted::Call {
                 edge, call, slot, ..
-            }) => open(edge, call, slot).await.map(unbuffered),
+            }) => {
+                let user = slot.user().to_owned();
+                Ok(match open(Arc::clone(&edge), call, slot).await {
+                    Ok(response) => unbuffered(response),
+                    // An error can quote a large value.
+                    Err(error) => {
+                        let reply = Reply::error(&error, incoming.operation.error_shape(), 0.0);
+                        counted(reply, incoming, &edge, &user)
+                    }
+                })
+            }
             Ok(Admitted::Answered(_)) => Err(Error::new(
                 ErrorCode::InternalError,
                 "a stream was not opened",

@@ -17,6 +17,7 @@ mod socket;
 mod stream;
 mod table_events;
 mod table_stream;
+mod unsent;
 
 pub use self::cors::Origins;
 pub use self::front::{Edge, Front};

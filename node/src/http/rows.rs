@@ -12,6 +12,7 @@ use axum::response::Response;
 use futures::Stream;
 use service::call::Reply;
 use service::handler::Handler;
+use service::memory::Unsent;
 use service::operation::ErrorShape;
 use service::sql::{ResultPart, ResultStream, RowsRequest, Sql};
 use tokio::sync::{mpsc, oneshot};
@@ -98,7 +99,8 @@ fn last_line(error: &Error) -> Vec<u8> {
 
 /// The rest of a body.
 enum Rest {
-    Parts(mpsc::Receiver<ResultPart>),
+    /// The rest of the current part, and the following ones.
+    Parts(Unsent, mpsc::Receiver<ResultPart>),
     /// After its last bytes were written to the connection, the body ends with this error.
     Break(Error, oneshot::Receiver<()>),
     Nothing,
@@ -110,9 +112,13 @@ fn parts(
     parts: mpsc::Receiver<ResultPart>,
     describe: Option<fn(&Error) -> Vec<u8>>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    futures::stream::unfold(Rest::Parts(parts), move |rest| async move {
+    let all = Rest::Parts(Unsent::default(), parts);
+    futures::stream::unfold(all, move |rest| async move {
         let mut parts = match rest {
-            Rest::Parts(parts) => parts,
+            Rest::Parts(mut rows, parts) => match rows.next() {
+                Some(piece) => return Some((piece, Rest::Parts(rows, parts))),
+                None => parts,
+            },
             Rest::Break(error, written) => {
                 let timeout = Duration::from_millis(RESULT_STALL_MAX_MS);
                 // The sender is dropped once the last bytes were written, so the result is always
@@ -125,7 +131,12 @@ fn parts(
             Rest::Nothing => return None,
         };
         let error = match parts.recv().await {
-            Some(ResultPart::Rows(rows)) => return Some((Ok(rows), Rest::Parts(parts))),
+            Some(ResultPart::Rows(mut rows)) => match rows.next().transpose() {
+                Ok(piece) => {
+                    return Some((Ok(piece.unwrap_or_default()), Rest::Parts(rows, parts)));
+                }
+                Err(error) => error,
+            },
             Some(ResultPart::End) => return None,
             Some(ResultPart::Failed(error)) => error,
             None => {
@@ -210,7 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_whole_result_ends_without_an_error() {
-        let rows = || ResultPart::Rows(Bytes::from_static(b"{}\n"));
+        let rows = || ResultPart::Rows(Bytes::from_static(b"{}\n").into());
         let whole = received(vec![rows(), ResultPart::End]).await;
         assert!(whole.len() == 1 && whole[0].is_ok(), "{whole:?}");
         let cut = received(vec![rows()]).await;

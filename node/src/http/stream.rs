@@ -20,6 +20,7 @@ use wire::headers;
 use super::call::Incoming;
 use super::front::{Edge, Front};
 use super::routes::{Named, Parameters, topic_query};
+use super::unsent::counted_events;
 use crate::limits;
 
 /// Handles `GET …/stream`.
@@ -43,9 +44,10 @@ pub async fn stream(
     let opened = front.open_stream(&incoming, |edge, call, slot| async move {
         // An error in the request is reported only after the caller has been authenticated.
         let messages = edge.dispatcher.open(*call, request?).await?;
+        let user = slot.user().to_owned();
         // Free the slot of the request. Streams have their own limit.
         drop(slot);
-        Ok(events(messages, &edge))
+        Ok(events(messages, &edge).map(|body| counted_events(body, &edge, user)))
     });
     opened.await
 }

@@ -11,14 +11,15 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use sql::Statement;
 use sql::query::{ActivityRow, ActivityScope};
-use sql::{Parsed, Statement};
 use tokio::task::futures::TaskLocalFuture;
 use types::ids::{NodeId, WallTimeUs};
 use types::limits::NAME_MAX_BYTES;
 use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
+use super::trees::Trees;
 use crate::access::locked_out;
 use crate::call::{Call, new_request};
 use crate::limits::{
@@ -65,7 +66,7 @@ struct Listed {
     user: String,
     ip: Option<String>,
     request: Arc<BoundStatement>,
-    statements: Parsed,
+    statements: Trees,
     in_transaction: bool,
     began: Instant,
     started_at: WallTimeUs,
@@ -135,7 +136,7 @@ impl Activity {
         &self,
         call: &Call,
         request: &Arc<BoundStatement>,
-        statements: &Parsed,
+        statements: &Trees,
         now: WallTimeUs,
     ) -> Result<Running> {
         let (caller, transaction) = (call.caller()?, call.session.transaction.as_deref());
@@ -144,7 +145,7 @@ impl Activity {
             user: caller.user.clone(),
             ip: caller.ip.clone(),
             request: Arc::clone(request),
-            statements: Arc::clone(statements),
+            statements: statements.clone(),
             in_transaction: transaction.is_some(),
             began: Instant::now(),
             started_at: now,
@@ -172,7 +173,7 @@ impl Activity {
                 user: user.to_owned(),
                 ip: None,
                 request: Arc::new(BoundStatement::of_text(text.to_owned())),
-                statements: Parsed::default(),
+                statements: Trees::default(),
                 in_transaction: false,
                 began,
                 started_at: started_at.try_into().unwrap_or(WallTimeUs::MAX),

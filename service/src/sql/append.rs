@@ -21,6 +21,7 @@ use wire::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, Fail
 use super::allow_list::{Applicant, Names, Stage, check_limit};
 use super::evaluate::Evaluation;
 use super::planning::{RequestState, StatementSession};
+use super::trees::Trees;
 use super::values::bound::JsonArray;
 use super::values::params;
 use super::{BoundStatement, SqlService};
@@ -28,6 +29,7 @@ use crate::call::{Call, Reply};
 use crate::consensus::{View, too_late};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::limits::{APPEND_ROWS_MAX, APPEND_WRITES_MAX, LISTED_PARAMS_MAX_BYTES};
+use crate::memory::RequestMemory;
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Maximum number of rows in one INSERT. It limits the number of texts in the cache of statements.
@@ -65,11 +67,17 @@ impl Handler for Append {
             );
             return Err(invalid(message).into());
         }
+        let values = writes
+            .iter()
+            .flat_map(|write| &write.rows)
+            .map(Vec::len)
+            .sum();
+        let memory = RequestMemory::new(&service.results, &call.caller()?.user, values)?;
         let shown = Arc::new(BoundStatement::of_text(
             wire::paths::TABLE_APPEND.to_owned(),
         ));
         let now = service.consensus.raft().now().wall_time;
-        let running = (service.activity).begin(call, &shown, &Parsed::default(), now)?;
+        let running = (service.activity).begin(call, &shown, &Trees::default(), now)?;
         // `Duet-Consistency: local` must not let a write pass with outdated rights.
         let view = service.consensus.linearizable_view(call.deadline).await?;
         let index = view.index;
@@ -82,6 +90,7 @@ impl Handler for Append {
             view,
             session,
             inserts: HashMap::new(),
+            memory: &memory,
             topics: HashMap::new(),
             bytes: 0,
             rows_since_yield: 0,
@@ -104,7 +113,8 @@ struct Appending<'a> {
     call: &'a Call,
     view: View,
     session: StatementSession,
-    inserts: HashMap<Shape<'a>, Parsed>,
+    inserts: HashMap<Shape<'a>, Trees>,
+    memory: &'a RequestMemory<'a>,
     /// The command of FENCE for each topic and group that the caller may use.
     topics: HashMap<(&'a str, &'a str), Fence>,
     /// Encoded size of the plans so far. Defaults can make it much larger than the request.
@@ -224,11 +234,11 @@ impl<'a> Appending<'a> {
         let (table, columns) = (write.table.as_str(), write.columns.as_slice());
         let shape = (table, columns, rows.len(), write.user.is_some());
         let statements = match self.inserts.get(&shape) {
-            Some(known) => Arc::clone(known),
+            Some(known) => known.clone(),
             None => {
                 self.admit(insert_text((table, columns, 1, write.user.is_some())))?;
                 let parsed = self.parse(&insert_text(shape)).await?;
-                self.inserts.insert(shape, Arc::clone(&parsed));
+                self.inserts.insert(shape, parsed.clone());
                 parsed
             }
         };
@@ -265,7 +275,7 @@ impl<'a> Appending<'a> {
         }
     }
 
-    async fn parse(&self, text: &str) -> Result<Parsed> {
+    async fn parse(&self, text: &str) -> Result<Trees> {
         let user = &self.session.user.name;
         self.service.parse(text, user, self.call.deadline).await
     }
@@ -291,6 +301,7 @@ impl<'a> Appending<'a> {
             in_transaction: false,
             room: RESULT_MAX_BYTES,
             as_values: false,
+            memory: Some(self.memory),
         };
         let evaluated = self.service.evaluate(evaluation, self.call.deadline);
         Ok(evaluated.await?.plan)

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use sql::Statement;
 use sql::statement::{Class, Control};
+use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
 use wire::sql::{SqlResponse, Status};
 
@@ -111,6 +112,11 @@ impl<'a> StatementBatch<'a> {
     /// reserve memory for them.
     async fn step(&mut self, at: usize) -> Result<usize, (usize, CallFailure)> {
         let (statements, cx) = (self.cx.statements, &mut self.cx);
+        if statements[..at].last().is_some_and(Statement::polls) {
+            // The results of other statements count when they are evaluated.
+            let held = cx.memory.hold(RESULT_MAX_BYTES - cx.room, 0);
+            held.map_err(|error| (at, error.into()))?;
+        }
         let is_alone = statements.len() == 1 && statements[at].runs_alone();
         let result = match statements[at].class() {
             _ if cx.call.session.transaction.is_some() => {

@@ -20,6 +20,7 @@ use super::values::render;
 use super::{BoundStatement, SqlService};
 use crate::call::{Call, CallFailure, Caller};
 use crate::consensus::View;
+use crate::memory::RequestMemory;
 use crate::topics::Held;
 
 /// The outcome of a statement that has succeeded.
@@ -49,6 +50,7 @@ pub(super) struct RequestContext<'a> {
     pub statements: &'a Parsed,
     pub request: &'a BoundStatement,
     pub running: &'a Running,
+    pub memory: &'a RequestMemory<'a>,
     pub state: RequestState,
     /// True if this follower runs the statements, which insert into tables in memory.
     pub stays_here: bool,
@@ -191,6 +193,7 @@ impl<'a> RequestContext<'a> {
             in_transaction: false,
             room: self.room,
             as_values: false,
+            memory: Some(self.memory),
         }
     }
 

@@ -150,7 +150,7 @@ impl SqlService {
         let statements = self
             .parse(&request.sql, &call.caller()?.user, call.deadline)
             .await?;
-        let described = match &*statements {
+        let described = match &statements[..] {
             // The planner has no access to messages, so describe CONSUME here.
             [statement @ Statement::Consume(consume)] => Description {
                 columns: Some(consume::Shape::of(consume).columns()),

@@ -5,19 +5,22 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
-use sql::{
-    Answer, CheckedReferences, DeferredReference, Param, Parsed, ParsedText, Plan, Rows, Statement,
-};
+use prost::Message;
+use sql::{Answer, CheckedReferences, DeferredReference, Param, Parsed, Plan, Rows, Statement};
 use storage::Snapshot;
-use types::limits::{SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
+use types::limits::{RESULT_MAX_BYTES, STATEMENT_INLINE_STEPS};
+use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, Feature, Result};
-use wire::results::ResultSet;
+use wire::results::{Cells, ResultSet};
 
+use super::parser::Texts;
 use super::planning::StatementSession;
+use super::trees::Trees;
 use super::values::render;
 use super::{SqlService, catch_panic};
 use crate::limits::RESULT_VALUES_MAX_BYTES;
+use crate::memory::RequestMemory;
 
 /// A statement and the inputs of its evaluation.
 pub(super) struct Evaluation<'a> {
@@ -33,6 +36,8 @@ pub(super) struct Evaluation<'a> {
     pub room: usize,
     /// True if a small result may be returned as values instead of JSON.
     pub as_values: bool,
+    /// Counts the plan and the result once they are made.
+    pub memory: Option<&'a RequestMemory<'a>>,
 }
 
 /// The plan of a statement and its result.
@@ -48,28 +53,25 @@ impl SqlService {
         self.consensus.raft().supports(Feature::TypedParameters)
     }
 
-    /// Parses a text, or returns its statements from the cache. A long text is parsed on its own
-    /// thread.
+    /// Parses a text, or returns its statements from the cache. Waits until the user has memory
+    /// for them.
     ///
     /// # Errors
-    /// `INVALID_SQL`, `EMPTY_SQL`, and those of [`SqlService::evaluate`] for a long text.
-    pub async fn parse(&self, text: &str, user: &str, deadline: Instant) -> Result<Parsed> {
-        let parsed = self.cached_or_parsed(text, user, deadline).await;
-        parsed.inspect_err(|error| self.metrics.statement_failed(None, error.code))
+    /// `INVALID_SQL`, `EMPTY_SQL`, `RATE_LIMIT_EXCEEDED` without memory at the deadline, and those
+    /// of [`SqlService::evaluate`] for a long text.
+    pub async fn parse(&self, text: &str, user: &str, deadline: Instant) -> Result<Trees> {
+        self.parse_texts(Texts::One(text), user, deadline).await
     }
 
-    async fn cached_or_parsed(&self, text: &str, user: &str, deadline: Instant) -> Result<Parsed> {
-        if let Some(parsed) = self.statements.get(text) {
-            return Ok(parsed);
-        }
-        let parsed = if text.len() <= SQL_INLINE_MAX_BYTES {
-            ParsedText::new(text)?
-        } else {
-            let text = text.to_owned();
-            let parse = async move { ParsedText::new(&text) };
-            self.threads.run(user, deadline, parse).await??
-        };
-        Ok(self.statements.add(text, parsed))
+    /// Same as [`SqlService::parse`], also for a list of statements.
+    pub(super) async fn parse_texts(
+        &self,
+        texts: Texts<'_>,
+        user: &str,
+        deadline: Instant,
+    ) -> Result<Trees> {
+        let parsed = self.parser.parse(texts, user, deadline).await;
+        parsed.inspect_err(|error| self.metrics.statement_failed(None, error.code))
     }
 
     /// Evaluates a statement. CONSUME, BEGIN, COMMIT and ROLLBACK are handled elsewhere.
@@ -99,12 +101,14 @@ impl SqlService {
         if steps_min < STATEMENT_INLINE_STEPS
             && let Some(Some(evaluated)) = sql::work::briefly(STATEMENT_INLINE_STEPS, here)
         {
-            return self.checked(evaluated);
+            let evaluated = self.checked(evaluated)?;
+            return evaluation.hold(&evaluated).map(|()| evaluated);
         }
         evaluation.session.sequences.restart();
         let user = &evaluation.session.user.name;
         let work = Box::pin(evaluation.detached());
-        self.checked(self.threads.run(user, deadline, work).await?)
+        let evaluated = self.checked(self.threads.run(user, deadline, work).await?)?;
+        evaluation.hold(&evaluated).map(|()| evaluated)
     }
 
     /// Checks references of a transaction that has produced `state`. There can be many, so they are
@@ -173,6 +177,27 @@ impl Evaluation<'_> {
         Ok(Evaluated { plan, result })
     }
 
+    /// Counts the memory of the outcome, before anything is committed.
+    fn hold(&self, Evaluated { plan, result }: &Evaluated) -> Result<()> {
+        let Some(memory) = self.memory else {
+            return Ok(());
+        };
+        let rows_bytes = match &result.rows {
+            Some(Cells::Json(rows)) => rows.get().len(),
+            Some(Cells::Values(..)) | None => 0,
+        };
+        // The parallel loads of higher roles must not fail because the log is slower than they are.
+        let plan_bytes = match self.session.user.role {
+            Role::User => {
+                let commands = plan.commands.iter().map(Message::encoded_len);
+                let expectations = plan.expectations.iter().map(Message::encoded_len);
+                commands.chain(expectations).sum()
+            }
+            Role::Service | Role::Dba | Role::System => 0,
+        };
+        memory.hold(RESULT_MAX_BYTES - self.room + rows_bytes, plan_bytes)
+    }
+
     /// Returns the same evaluation as a future that owns its inputs.
     fn detached(&self) -> impl Future<Output = sql::Result<Evaluated>> + Send + 'static {
         let (state, statements) = (Arc::clone(&self.state), Arc::clone(self.statements));
@@ -189,6 +214,7 @@ impl Evaluation<'_> {
                 in_transaction,
                 room,
                 as_values,
+                memory: None,
             };
             catch_panic(evaluation.run()).await
         }

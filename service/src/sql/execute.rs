@@ -8,21 +8,24 @@ use std::sync::Arc;
 use serde::Deserialize;
 use sql::allow_list::not_listed;
 use sql::names::QualifiedName;
-use sql::{Parsed, Statement, Uploads};
+use sql::{Statement, Uploads};
 use types::limits::{NAME_MAX_BYTES, RESULT_MAX_BYTES};
 use types::{ErrorCode, Result, SqlState};
 use wire::sql::{SqlRequest, SqlResponse};
 
 use super::allow_list::Stage;
 use super::context::RequestContext;
+use super::parser::Texts;
 use super::planning::RequestState;
+use super::trees::Trees;
 use super::values::params;
-use super::{BoundStatement, SqlService, batch, invalid};
+use super::{BoundStatement, SqlService, batch};
 use crate::call::{Call, CallFailure};
 use crate::files;
 use crate::handler::{
     CallContext, ClientRequest, Handler, HandlerResult, Request, Schemas, schemas,
 };
+use crate::memory::RequestMemory;
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Runs the SQL statements of a request.
@@ -191,27 +194,16 @@ impl SqlService {
     }
 
     /// Parses the text of a request, or each of its parts.
-    async fn statements_of(&self, request: &BoundStatement, call: &Call) -> Result<Parsed> {
+    async fn statements_of(&self, request: &BoundStatement, call: &Call) -> Result<Trees> {
         if let Some(parsed) = &request.parsed {
-            return Ok(Arc::clone(parsed));
+            return Ok(Trees::clone(parsed));
         }
-        if request.parts.is_empty() {
-            return self
-                .parse(&request.text, &call.caller()?.user, call.deadline)
-                .await;
-        }
-        let mut statements = Vec::with_capacity(request.parts.len());
-        for (at, part) in (0..).zip(&request.parts) {
-            let parsed = self
-                .parse(&part.text, &call.caller()?.user, call.deadline)
-                .await;
-            let [statement] = &*parsed.map_err(|error| error.at_statement(at))? else {
-                let message = "each element of statements must be a single statement";
-                return Err(invalid(message).at_statement(at));
-            };
-            statements.push(statement.clone());
-        }
-        Ok(statements.into())
+        let texts = match request.parts.is_empty() {
+            true => Texts::One(&request.text),
+            false => Texts::Parts(&request.parts),
+        };
+        self.parse_texts(texts, &call.caller()?.user, call.deadline)
+            .await
     }
 
     /// Runs the statements of a request.
@@ -224,6 +216,9 @@ impl SqlService {
         request: &Arc<BoundStatement>,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
+        let of_parts = request.parts.iter().map(|part| part.params.len());
+        let params = request.params.len() + of_parts.sum::<usize>();
+        let memory = RequestMemory::new(&self.results, &call.caller()?.user, params)?;
         let statements = self.statements_of(request, call).await?;
         if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(
@@ -264,6 +259,7 @@ impl SqlService {
             statements: &statements,
             request,
             running: &running,
+            memory: &memory,
             state,
             stays_here,
             fresh_from: None,

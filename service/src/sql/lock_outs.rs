@@ -1,5 +1,5 @@
-//! Ends the statements, transactions and advisory locks of users who are locked out. One task does
-//! this for the whole node, so that a statement does not have to watch its user.
+//! Ends the statements, responses, transactions and advisory locks of users who are locked out. One
+//! task does this for the whole node, so that a statement does not have to watch its user.
 
 use storage::keys::Kind;
 
@@ -25,6 +25,7 @@ impl SqlService {
                 found.unwrap_or(true)
             };
             self.activity.end_locked_out(is_locked_out);
+            self.responses.end_locked_out();
             self.open.end_locked_out(is_locked_out);
             self.sessions.end_locked_out(is_locked_out);
         }

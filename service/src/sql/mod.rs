@@ -30,6 +30,7 @@ mod listed;
 mod lock_outs;
 mod locks;
 mod open;
+mod parser;
 mod planning;
 mod relayed;
 mod rounds;
@@ -39,6 +40,7 @@ mod stored_answers;
 mod streamed;
 mod temporary;
 mod threads;
+mod trees;
 mod values;
 mod write;
 
@@ -46,8 +48,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use sql::Catalog;
 use sql::shares::Shares;
-use sql::{Catalog, StatementCache};
 use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 use types::schema::User;
 use types::{Error, ErrorCode, Result};
@@ -56,6 +58,7 @@ use self::activity::Activity;
 use self::locks::Locks;
 use self::locks::sessions::LockSessions;
 use self::open::OpenTransactions;
+use self::parser::Parser;
 pub(crate) use self::threads::StatementThreads;
 pub(crate) use self::values::render;
 use self::write::contention::Contention;
@@ -65,6 +68,8 @@ use super::consensus::{Consensus, View};
 use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
+use crate::limits::RESULTS_MAX_BYTES;
+use crate::memory::{Pool, Responses};
 
 pub use self::append::Append;
 pub use self::describe::{Describe, DescribeRequest, Described};
@@ -77,6 +82,7 @@ pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
 pub use self::streamed::{ResultPart, ResultStream, RowsRequest};
 pub use self::temporary::TemporarySessions;
+pub use self::trees::Trees;
 pub use self::values::bound::BoundStatement;
 pub(crate) use self::write::spills::Spills;
 
@@ -86,7 +92,10 @@ pub struct SqlService {
     accounts: Accounts,
     catalog: Catalog,
     planning: Planning,
-    statements: StatementCache,
+    parser: Parser,
+    /// The memory for parameters, plans, results and `responses`.
+    results: Pool,
+    responses: Responses,
     topics: TopicService,
     jobs: JobService,
     contention: Contention,
@@ -118,11 +127,21 @@ impl SqlService {
         let roles = accounts.roles();
         let activity = Activity::new(consensus.raft().node_id());
         let threads = StatementThreads::new(memory, roles.clone(), activity.clone());
+        let results = Pool::new(RESULTS_MAX_BYTES, roles.clone());
+        let is_locked_out = {
+            let (accounts, consensus) = (accounts.clone(), consensus.clone());
+            move |user: &str| {
+                let found = accounts.is_locked_out(&*consensus.local_view().state, user);
+                found.unwrap_or(true)
+            }
+        };
         SqlService {
             accounts,
             catalog,
             planning,
-            statements: StatementCache::default(),
+            parser: Parser::new(threads.for_parsing(), roles.clone()),
+            responses: Responses::new(results.clone(), is_locked_out),
+            results,
             stored_answers: stored_answers::StoredAnswers::default(),
             topics,
             jobs,
@@ -142,6 +161,11 @@ impl SqlService {
     /// Returns the threads for slow statements.
     pub(crate) fn threads(&self) -> Arc<StatementThreads> {
         Arc::clone(&self.threads)
+    }
+
+    /// Returns the large responses that clients have not read yet.
+    pub fn responses(&self) -> &Responses {
+        &self.responses
     }
 
     /// Returns the background jobs.

@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
-use sql::{ArrowWriter, Param, Parsed, Portion, ResultColumn, RowStream, Statement};
+use sql::{ArrowWriter, Param, Portion, ResultColumn, RowStream, Statement};
 use storage::Snapshot;
 use tokio::sync::mpsc;
 use types::cell::{JsonStyle, push_json_string, write_json};
@@ -22,6 +21,7 @@ use super::allow_list::Stage;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
+use super::trees::Trees;
 use super::values::bound::{JsonArray, missing_sql};
 use super::values::params;
 use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
@@ -30,6 +30,7 @@ use crate::consensus::{Consensus, stopping};
 use crate::counters::Metrics;
 use crate::handler::{CallContext, Handler, OpensStream};
 use crate::limits::RESULT_STREAM_MAX_MS;
+use crate::memory::{Responses, Unsent};
 use crate::operation::Operation;
 
 /// A request to run a statement and to send its rows while the query runs, in a format that allows
@@ -63,7 +64,7 @@ pub struct ResultStream {
 #[derive(Debug)]
 pub enum ResultPart {
     /// Rows in the requested format.
-    Rows(Bytes),
+    Rows(Unsent),
     /// The last part: the result is complete.
     End,
     /// The last part: the query has failed after its first rows.
@@ -129,6 +130,7 @@ impl SqlService {
             params,
             format,
             statements,
+            responses: self.responses.clone(),
         };
         let kind = query.statements[0].kind();
         let (sender, mut made) = mpsc::channel(1);
@@ -203,9 +205,10 @@ struct Query {
     session: StatementSession,
     state: Arc<dyn Snapshot>,
     /// A single statement.
-    statements: Parsed,
+    statements: Trees,
     params: Vec<Param>,
     format: RowFormat,
+    responses: Responses,
 }
 
 impl Query {
@@ -230,16 +233,29 @@ impl Query {
             writer.add(&portion, rows.columns())?;
             // Send rows at once if the query needs time to find more.
             let is_due = writer.written_bytes() >= RESULT_PART_BYTES || !rows.is_ready();
-            if is_due && parts.send(writer.part()).await.is_err() {
+            if is_due && !self.send_part(writer.part(), parts).await {
                 return Ok(());
             }
         }
         writer.finish()?;
         if writer.written_bytes() > 0 {
-            // The client may have left.
-            drop(parts.send(writer.part()).await);
+            self.send_part(writer.part(), parts).await;
         }
         Ok(())
+    }
+
+    /// Sends rows as soon as the user has memory for them. Returns false if the client has left.
+    async fn send_part(&self, rows: Vec<u8>, parts: &mpsc::Sender<ResultPart>) -> bool {
+        let Ok(place) = parts.reserve().await else {
+            return false;
+        };
+        tokio::select! {
+            rows = self.responses.keep_copy(&self.session.user.name, &rows) => {
+                place.send(ResultPart::Rows(rows));
+                true
+            }
+            () = parts.closed() => false,
+        }
     }
 }
 
@@ -302,15 +318,12 @@ impl Writer {
         }
     }
 
-    /// Returns the bytes that were written since the last part. They do not count towards the
-    /// memory of the statement, because another thread sends and frees them.
-    fn part(&mut self) -> ResultPart {
-        let written = match self {
+    /// Returns the bytes that were written since the last part.
+    fn part(&mut self) -> Vec<u8> {
+        match self {
             Writer::Ndjson { out, .. } => std::mem::take(out).into_bytes(),
             Writer::Arrow(writer) => std::mem::take(writer.written()),
-        };
-        let copy = || Bytes::copy_from_slice(&written);
-        ResultPart::Rows(sql::work::for_another_thread(copy))
+        }
     }
 }
 
@@ -354,17 +367,16 @@ impl Relay {
         let until = Instant::now() + Duration::from_millis(RESULT_STREAM_MAX_MS);
         let stall_max = Duration::from_millis(RESULT_STALL_MAX_MS);
         let mut part = first;
-        loop {
-            let is_last = !matches!(part, ResultPart::Rows(_));
-            match &part {
-                ResultPart::Rows(_) => {}
-                ResultPart::End => self.metrics.statement_done(self.kind),
-                ResultPart::Failed(error) => {
-                    self.metrics.statement_failed(Some(self.kind), error.code);
+        while matches!(part, ResultPart::Rows(_)) {
+            let sent = tokio::select! {
+                biased;
+                sent = tokio::time::timeout(stall_max, self.client.send(part)) => sent,
+                error = self.listed.cancelled() => {
+                    part = ResultPart::Failed(error);
+                    break;
                 }
-            }
-            match tokio::time::timeout(stall_max, self.client.send(part)).await {
-                Ok(Ok(())) if is_last => return,
+            };
+            match sent {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return,
                 Err(_) => {
@@ -385,6 +397,13 @@ impl Relay {
                 Err(error) => ResultPart::Failed(error),
             };
         }
+        match &part {
+            ResultPart::Failed(error) => self.metrics.statement_failed(Some(self.kind), error.code),
+            ResultPart::Rows(_) | ResultPart::End => self.metrics.statement_done(self.kind),
+        }
+        // End the query first, because the client may never read the last part.
+        drop((self.running, self.listed, self.made));
+        drop(tokio::time::timeout(stall_max, self.client.send(part)).await);
     }
 }
 
@@ -416,11 +435,9 @@ mod tests {
         while let Some(portion) = rows.next().await.expect("has rows") {
             writer.add(&portion, rows.columns()).expect("writes");
         }
-        let ResultPart::Rows(lines) = writer.part() else {
-            panic!("no rows");
-        };
+
         let expected = "{\"a\":\"7\",\"b\\\"\":[0,255]}\n{\"a\":null,\"b\\\"\":null}\n";
-        assert_eq!(lines, expected);
+        assert_eq!(writer.part(), expected.as_bytes());
     }
 
     #[test]

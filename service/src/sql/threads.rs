@@ -73,6 +73,16 @@ impl StatementThreads {
         self.others(bounds)
     }
 
+    /// Creates threads that parse long texts.
+    pub fn for_parsing(&self) -> StatementThreads {
+        self.others(Bounds {
+            running: limits::LONG_TEXTS_MAX,
+            spare: 0,
+            running_per_user: 1,
+            waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,
+        })
+    }
+
     /// Creates threads for the slow reads of subscriptions. They take no turns from these
     /// statements and never lower their priority, but share the memory with them.
     pub fn for_subscriptions(&self) -> StatementThreads {

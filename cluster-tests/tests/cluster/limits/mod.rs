@@ -9,6 +9,7 @@ mod log_bytes;
 mod message_limits;
 mod neighbours;
 mod public;
+mod request_memory;
 mod reserves;
 mod runaway_queries;
 mod user_bytes;

@@ -137,9 +137,16 @@ impl Wire {
     }
 
     /// Waits until the server closes the connection.
-    pub async fn closed(mut self) {
+    pub async fn closed(self) {
+        self.rest_bytes().await;
+    }
+
+    /// Reads until the server closes the connection, and returns the number of bytes.
+    pub async fn rest_bytes(mut self) -> usize {
+        let mut rest = Vec::new();
         // An error also means that the connection is closed.
-        drop(self.0.read_to_end(&mut Vec::new()).await);
+        drop(self.0.read_to_end(&mut rest).await);
+        rest.len()
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use sql::values::cast;
-use sql::{Param, Parsed, Statement};
+use sql::{Param, Statement};
 use types::cell::to_text;
 use types::erased::Erased;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
@@ -13,6 +13,7 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
+use crate::sql::trees::Trees;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
 /// other.
@@ -27,7 +28,7 @@ pub struct BoundStatement {
     /// The statements of a transaction, each with its own parameters. There is no `text` then.
     pub parts: Vec<BoundPart>,
     /// The statements of `text`, if this node has parsed it.
-    pub parsed: Option<Erased<Parsed>>,
+    pub parsed: Option<Erased<Trees>>,
     /// The parameters that may turn out to be JSON values.
     pub arrays: Vec<JsonArray>,
     /// The messages to lease with the ACK in the last part.

@@ -33,8 +33,10 @@ const USED_ONCE_MAX: u64 = 4_096;
 /// The statements of one text, with the memory that they hold.
 #[derive(Clone, Debug)]
 pub struct ParsedText {
-    statements: Parsed,
-    bytes: usize,
+    /// The statements.
+    pub statements: Parsed,
+    /// Their memory, in bytes.
+    pub bytes: usize,
 }
 
 impl ParsedText {
@@ -89,24 +91,22 @@ impl Default for StatementCache {
 
 impl StatementCache {
     /// Returns the statements of `text` if they are cached.
-    pub fn get(&self, text: &str) -> Option<Parsed> {
-        let found = self.texts(text.len()).get(text)?;
-        Some(found.statements)
+    pub fn get(&self, text: &str) -> Option<ParsedText> {
+        self.texts(text.len()).get(text)
     }
 
     /// Caches the statements of `text`, and returns them. A text without parameters mostly contains
     /// values, and is not repeated. It is therefore cached only after its second use, and never if
     /// it is long.
-    pub fn add(&self, text: &str, parsed: ParsedText) -> Parsed {
-        let statements = Arc::clone(&parsed.statements);
+    pub fn add(&self, text: &str, parsed: ParsedText) -> ParsedText {
         let length = text.len();
         let is_repeated = length <= LONG_MAX_BYTES
             && (text.contains("$1") || (length <= SHORT_MAX_BYTES && self.was_used(text)));
         // Passwords in plain text must not outlive their request.
-        if is_repeated && !statements.iter().any(Statement::holds_password) {
-            self.texts(length).insert(text.to_owned(), parsed);
+        if is_repeated && !parsed.statements.iter().any(Statement::holds_password) {
+            self.texts(length).insert(text.to_owned(), parsed.clone());
         }
-        statements
+        parsed
     }
 
     /// Returns true if the text was used before, and remembers this use. A few other texts can have
@@ -134,7 +134,9 @@ mod tests {
 
     fn parse(cache: &StatementCache, text: &str) -> Parsed {
         let cached = cache.get(text);
-        cached.unwrap_or_else(|| cache.add(text, ParsedText::new(text).unwrap()))
+        cached
+            .unwrap_or_else(|| cache.add(text, ParsedText::new(text).unwrap()))
+            .statements
     }
 
     fn is_cached(text: &str) -> bool {

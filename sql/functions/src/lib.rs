@@ -3,7 +3,8 @@
 //! [`values`] converts between types, and from and to Arrow. The other folders have the functions
 //! of one kind of data. [`postgres`] finds a scalar function by its name, and [`of_session`] has
 //! those that depend on the caller or the time. [`bounded`] limits the size of results, and
-//! [`lenient`] lets some of DataFusion's functions accept more types.
+//! [`lenient`] lets some of DataFusion's functions accept more types. [`interruptible`] replaces
+//! those that would outlive a deadline.
 //!
 //! This crate does not plan queries or read rows.
 
@@ -14,6 +15,7 @@ pub mod bounded;
 mod by_row;
 mod errors;
 pub mod expr_types;
+pub mod interruptible;
 mod json;
 pub mod lenient;
 mod limits;

@@ -34,3 +34,13 @@ pub const JSON_PATH_DIGITS_MAX: usize = 1_000;
 
 /// Longest cron expression. Beyond: 400 `INVALID_INPUT`.
 pub const CRON_MAX_BYTES: usize = 512;
+
+/// Maximum number of elements of an array that a function creates or converts at once. Beyond: it
+/// checks whether its statement was cancelled or holds too much memory.
+pub const UNCHECKED_ELEMENTS_MAX: usize = 16_384;
+/// Maximum length of JSON that is parsed at once. Beyond: the parser checks whether its statement
+/// was cancelled.
+pub const UNCHECKED_JSON_MAX_BYTES: usize = 256 * KIB;
+/// Largest constant array of `array_has` for whose elements the optimizer creates expressions.
+/// Beyond: the call stays as it is, and uses no index.
+pub const SIMPLIFIED_CONSTANT_MAX_BYTES: usize = 256 * KIB;

@@ -20,7 +20,7 @@ use crate::times::{
     date_bin, dates, extract, interval_format, intervals, overlaps, parse_time, time_format,
     time_tz,
 };
-use crate::{any_types, booleans, json, send};
+use crate::{any_types, booleans, interruptible, json, send};
 
 use super::expr_types::ExprTypes;
 
@@ -209,10 +209,11 @@ pub fn interval_key(interval: Expr) -> Option<Expr> {
     Some(function.call(vec![interval]))
 }
 
-/// Replaces the function that the planner calls for EXTRACT, DataFusion's `date_part`, with ours.
+/// Replaces a function that DataFusion's planner calls by itself, such as `date_part` for EXTRACT
+/// or `array_has_all` for `@>`, with ours.
 pub fn replace(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     if function.name() != "date_part" || is_ours(&function) {
-        return function;
+        return interruptible::function(function);
     }
     let ours = self::function("date_part", Some(&function)).map_or(function, Arc::new);
     self::function(EXTRACT, Some(&ours)).map_or(ours, Arc::new)

@@ -31,7 +31,7 @@ use sql_functions::lists::paths;
 use sql_functions::of_session::{self, session_function};
 use sql_functions::refuse;
 use sql_functions::values::type_names::TypeNames;
-use sql_functions::{lenient, postgres};
+use sql_functions::{interruptible, lenient, postgres};
 use sql_syntax::names::SYSTEM_NAMESPACE;
 use sql_syntax::unsupported;
 use storage::Snapshot;
@@ -546,10 +546,11 @@ impl ContextProvider for QueryContext<'_> {
         if let Some(function) = enums::function(name).or_else(|| arrays::function(name)) {
             return Some(Arc::new(function));
         }
-        let theirs = self.state.scalar_functions().get(name);
-        let function = match (postgres::function(name, theirs), theirs) {
+        let theirs = self.state.scalar_functions().get(name).cloned();
+        let theirs = theirs.map(interruptible::function);
+        let function = match (postgres::function(name, theirs.as_ref()), theirs) {
             (Some(ours), _) => Arc::new(ours),
-            (None, Some(theirs)) => Arc::clone(theirs),
+            (None, Some(theirs)) => theirs,
             (None, None) => return self.missing_function(name),
         };
         if !of_session::is_quick(name) {

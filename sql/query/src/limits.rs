@@ -44,3 +44,7 @@ pub const RECURSION_ROUNDS_MAX: usize = 100_000;
 
 /// Longest condition, list of columns or query of a subscription. Beyond: 400 `INVALID_INPUT`.
 pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;
+
+/// Maximum number of calls of functions and LIKE that an operator evaluates at once. Beyond: it
+/// checks for cancellation after each call that reads a text or a list.
+pub const UNCHECKED_CALLS_MAX: usize = 32;

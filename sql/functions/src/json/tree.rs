@@ -11,6 +11,7 @@ use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::errors::failed;
+use crate::limits::UNCHECKED_JSON_MAX_BYTES;
 use crate::values::cast_error;
 
 /// Maximum nesting depth of a value that functions accept.
@@ -50,7 +51,11 @@ impl<'a> Json<'a> {
     /// # Errors
     /// `TYPE_MISMATCH` if it is not valid JSON; `SQL_EXECUTION_ERROR` if it is nested too deeply.
     pub fn parse(text: &'a str) -> Result<Json<'a>> {
-        let mut reader = Reader { text, at: 0 };
+        let mut reader = Reader {
+            text,
+            at: 0,
+            checked: 0,
+        };
         let value = reader.value(0)?;
         reader.end().map(|()| value)
     }
@@ -125,9 +130,7 @@ impl<'a> Json<'a> {
                 Ok(true)
             }
             // An array also contains a scalar that is one of its elements.
-            (Json::Array(elements), other) if !other.is_container() => {
-                Ok(elements.iter().any(|value| value.equals(other)))
-            }
+            (Json::Array(elements), other) if !other.is_container() => any_holds(elements, other),
             _ => Ok(self.equals(other)),
         }
     }
@@ -135,6 +138,10 @@ impl<'a> Json<'a> {
     /// Does the same as [`Json::contains`] for nested values. There, an array does not contain a
     /// scalar, even if it has an equal element.
     fn holds(&self, other: &Json<'_>) -> Result<bool> {
+        if let (Json::Number(own), Json::Number(other)) = (self, other) {
+            // Each comparison reads all digits, and a number can have millions.
+            work::step_over(own.len() + other.len())?;
+        }
         match (self.is_container(), other.is_container()) {
             (true, true) => match (self, other) {
                 (Json::Array(_), Json::Array(_)) | (Json::Object(_), Json::Object(_)) => {
@@ -412,7 +419,11 @@ pub type Part<'a> = (Option<Cow<'a, str>>, &'a str);
 /// # Errors
 /// Those of [`Json::parse`].
 pub fn written_parts(text: &str) -> Result<Vec<Part<'_>>> {
-    let mut reader = Reader { text, at: 0 };
+    let mut reader = Reader {
+        text,
+        at: 0,
+        checked: 0,
+    };
     let close = if reader.take(b'{') {
         b'}'
     } else if reader.take(b'[') {
@@ -438,6 +449,8 @@ pub fn written_parts(text: &str) -> Result<Vec<Part<'_>>> {
 struct Reader<'a> {
     text: &'a str,
     at: usize,
+    /// The value of `at` at the last check for cancellation.
+    checked: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -468,6 +481,10 @@ impl<'a> Reader<'a> {
             return Err(failed(format!(
                 "JSON is nested more than {DEPTH_MAX} levels deep"
             )));
+        }
+        if self.at > self.checked + UNCHECKED_JSON_MAX_BYTES {
+            self.checked = self.at;
+            work::long()?;
         }
         self.skip_blanks();
         match self.next() {

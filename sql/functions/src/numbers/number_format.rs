@@ -3,6 +3,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+use sql_catalog::work;
 use types::cell::to_text;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 use types::{Result, SqlState};
@@ -96,6 +97,8 @@ struct Template {
     sign: Sign,
     /// `FM`: omits blanks, and trailing zeros unless the template has a `0` for them.
     is_bare: bool,
+    /// True if one of the tokens is a digit.
+    has_digit: bool,
 }
 
 /// Returns the ending of an ordinal number, such as `nd` for 2.
@@ -133,9 +136,11 @@ impl Template {
             tokens: Vec::new(),
             sign: Sign::Plain,
             is_bare: false,
+            has_digit: false,
         };
         let mut rest = template;
         while let Some(first) = rest.chars().next() {
+            work::step(1)?;
             let begins = |pattern: &str| {
                 let start = rest.get(..pattern.len());
                 start.is_some_and(|start| start.eq_ignore_ascii_case(pattern))
@@ -150,6 +155,7 @@ impl Template {
                 '.' | 'D' | 'd' => Some(Token::Point),
                 _ => None,
             };
+            parsed.has_digit |= matches!(token, Some(Token::Digit { .. }));
             let mut length = first.len_utf8();
             match token {
                 Some(Token::Point) if parsed.tokens.contains(&Token::Point) => {
@@ -198,8 +204,11 @@ impl Template {
                 return 2;
             }
             () if begins("S") => {
-                let has_digit = self.tokens.iter().any(|t| matches!(t, Token::Digit { .. }));
-                self.sign = if has_digit { Sign::After } else { Sign::Before };
+                self.sign = if self.has_digit {
+                    Sign::After
+                } else {
+                    Sign::Before
+                };
                 return 1;
             }
             () if begins("TH") => {
@@ -249,6 +258,7 @@ impl Template {
             fraction: None,
         };
         for token in &self.tokens {
+            work::step(0)?;
             reader.read(*token);
         }
         if !reader.has_digits() {
@@ -275,6 +285,7 @@ impl Template {
         // True if a REAL or DOUBLE has fewer digits than the template. As in PostgreSQL, the text
         // then ends with the last digit of the number.
         let is_cut = fraction.len() < after;
+        let has_point = self.tokens.contains(&Token::Point);
         let has_no_point = is_cut && fraction.is_empty() && !whole.starts_with('#');
         let mut writer = Writer {
             out: String::new(),
@@ -290,6 +301,7 @@ impl Template {
         let leading = self.leading(before, after, &whole, fraction_kept);
         let (mut at, mut is_after_point) = (0, false);
         for token in &self.tokens {
+            work::step(0)?;
             match token {
                 Token::Digit { .. } if is_after_point && at == fraction.len() => break,
                 Token::Digit { .. } if is_after_point => {
@@ -320,7 +332,6 @@ impl Template {
                 Token::Literal(c) => writer.out.push(*c),
                 Token::Currency => writer.out.push(' '),
                 Token::Ordinal { is_upper } => {
-                    let has_point = self.tokens.contains(&Token::Point);
                     let is_number = whole.starts_with(|c: char| c.is_ascii_digit());
                     if !is_negative && !has_point && is_number {
                         writer.out.push_str(ordinal(&whole, *is_upper));

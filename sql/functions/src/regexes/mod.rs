@@ -1,6 +1,7 @@
 //! Regular expressions, in PostgreSQL's dialect.
 
 pub mod regex;
+mod regex_classes;
 mod regex_groups;
 pub mod regex_lists;
 pub mod regex_options;

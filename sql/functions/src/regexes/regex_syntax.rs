@@ -12,6 +12,7 @@ use std::str::Chars;
 
 use types::{Error, Result, SqlState};
 
+use super::regex_classes::{Merged, fold_case};
 use super::regex_options::Options;
 
 /// Maximum number of repetitions in `{m,n}`.
@@ -230,6 +231,7 @@ struct Translator<'a> {
 impl Translator<'_> {
     fn all(&mut self) -> Result<()> {
         let mut repeatable = false;
+        let mut merged = Merged::default();
         while let Some(c) = self.next_visible() {
             if c == '{' {
                 self.options.skip_blanks(&mut self.rest);
@@ -246,6 +248,7 @@ impl Translator<'_> {
             }
             self.closed = None;
             self.end_last();
+            self.out.regex += merged.before(c, self.options.ignores_case);
             repeatable = match c {
                 '\\' => self.escape()?,
                 '[' => {
@@ -573,6 +576,7 @@ impl Translator<'_> {
 
     /// Translates `[…]`, after its opening bracket.
     fn bracket(&mut self) -> Result<()> {
+        let start = self.out.regex.len();
         self.out.regex.push('[');
         let is_negated = self.rest.next_if_eq(&'^').is_some();
         if is_negated {
@@ -607,6 +611,9 @@ impl Translator<'_> {
             self.out.regex.push_str("\\n");
         }
         self.out.regex.push(']');
+        if self.options.ignores_case {
+            fold_case(&mut self.out.regex, start)?;
+        }
         Ok(())
     }
 

@@ -67,9 +67,11 @@ impl Dictionary {
         work::step(1 + text.len() / BYTES_PER_STEP)?;
         work::allocate(text.len() * MEMORY_PER_BYTE)?;
         let mut document = tsvector::Builder::default();
-        self.each_lexeme(config, text, &mut |lexeme, word| {
+        let added = self.each_lexeme(config, text, &mut |lexeme, word| {
             document.add(lexeme.as_bytes(), [Position::new(word.into(), 0)])
-        })?;
+        });
+        work::step(0)?;
+        added?;
         // PostgreSQL keeps one position less here than a TSVECTOR can have.
         Ok(document.finish(LEXEME_POSITIONS_MAX - 1)?)
     }
@@ -103,6 +105,7 @@ impl Dictionary {
                 add(&mut query, Term::plain(text.to_owned())).and_then(|()| query.finish())
             }
         };
+        work::step(0)?;
         query.map_err(|invalid| {
             let mut error = types::Error::from(invalid);
             error.message = format!("{}: \"{}\"", error.message, shortened(text));
@@ -111,7 +114,8 @@ impl Dictionary {
     }
 
     /// Calls `found` with each lexeme of a text and the number of its word. Stop words have numbers
-    /// too, but words that are too long do not.
+    /// too, but words that are too long do not. If the statement must stop, it fails, and the
+    /// caller gets the cause from [`work::step`].
     fn each_lexeme(
         &mut self,
         config: Config,
@@ -120,6 +124,7 @@ impl Dictionary {
     ) -> Result<(), Invalid> {
         let (mut word, mut lower) = (0, String::new());
         tokens::split(text, |kind, token| {
+            work::step(0).or(Err(Invalid::Limit("the statement was stopped")))?;
             lower.clear();
             if token.is_ascii() {
                 lower.push_str(token);

@@ -229,8 +229,11 @@ impl Scanner<'_> {
             self.no_host_before = labels;
             return None;
         };
+        if !self.is(path, b"/") {
+            return Some(other(path));
+        }
         let end = self.skip(path, |c| c.is_ascii_graphic() && !"\"<>\\^`{|}".contains(c));
-        Some(match self.is(path, b"/") && end > path + 1 {
+        Some(match end > path + 1 {
             true => (Token::Url { path }, end),
             false => other(path),
         })

@@ -2,6 +2,7 @@
 //! have fewer digits than its pattern, unless another number follows immediately. Any punctuation
 //! of the template matches any punctuation of the text.
 
+use sql_catalog::work;
 use types::value::{DataType, Value};
 use types::{Result, SqlState};
 
@@ -65,6 +66,7 @@ fn read(text: &str, template: &str) -> Result<Fields> {
         fields: Fields::default(),
     };
     for (at, piece) in pieces.iter().enumerate() {
+        work::step(0)?;
         if reader.rest().is_empty() {
             break;
         }

@@ -1,6 +1,7 @@
 //! `to_char` for dates and timestamps, with PostgreSQL's template patterns.
 
 use chrono::{Datelike, NaiveDateTime, Timelike};
+use sql_catalog::work;
 use types::value::{DataType, Value};
 use types::{Result, SqlState};
 
@@ -100,8 +101,9 @@ pub fn pieces(template: &str) -> Result<Vec<Piece<'_>>> {
     let mut pieces = Vec::new();
     let mut rest = template;
     while !rest.is_empty() {
+        work::step(1)?;
         if let Some(quoted) = rest.strip_prefix('"') {
-            rest = add_quoted(quoted, &mut pieces);
+            rest = add_quoted(quoted, &mut pieces)?;
             continue;
         }
         let unfilled = rest.strip_prefix("FM").or_else(|| rest.strip_prefix("fm"));
@@ -141,17 +143,18 @@ pub fn pieces(template: &str) -> Result<Vec<Piece<'_>>> {
 
 /// Adds the text up to the closing quote, and returns the rest of the template. A backslash quotes
 /// the next character.
-fn add_quoted<'a>(mut text: &'a str, pieces: &mut Vec<Piece<'a>>) -> &'a str {
+fn add_quoted<'a>(mut text: &'a str, pieces: &mut Vec<Piece<'a>>) -> Result<&'a str> {
     loop {
+        work::step(1)?;
         let end = text.find(['"', '\\']).unwrap_or(text.len());
         let (quoted, rest) = text.split_at(end);
         pieces.push(Piece::Quoted(quoted));
         let Some(escaped) = rest.strip_prefix('\\') else {
-            return rest.get(1..).unwrap_or("");
+            return Ok(rest.get(1..).unwrap_or(""));
         };
         let Some(length) = escaped.chars().next().map(char::len_utf8) else {
             pieces.push(Piece::Quoted(rest));
-            return "";
+            return Ok("");
         };
         pieces.push(Piece::Quoted(&escaped[..length]));
         text = &escaped[length..];
@@ -227,6 +230,7 @@ pub fn format(
 ) -> Result<String> {
     let mut out = String::new();
     for piece in pieces(template)? {
+        work::step(0)?;
         match piece {
             Piece::Literal(text) | Piece::Quoted(text) => out.push_str(text),
             Piece::Field {

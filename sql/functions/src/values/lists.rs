@@ -17,6 +17,8 @@ use types::value::{DataType, ElementType, Value};
 
 use super::convert::{self, ColumnBuilder};
 use super::enums;
+use crate::errors::external;
+use crate::limits::UNCHECKED_ELEMENTS_MAX;
 
 /// Metadata key for the type of an array's elements, set if the Arrow type does not determine it.
 pub const KEY: &str = "duet.element";
@@ -159,23 +161,45 @@ pub fn data_type(field: &Field) -> DataType {
 /// # Errors
 /// If an element cannot be converted to the type.
 pub fn to_values(array: &ArrayRef, element: ElementType) -> Result<Vec<Value>> {
+    let array = trimmed(array);
     let array = match element.innermost() {
-        DataType::Opaque(_) | DataType::Bytes => Arc::clone(array),
-        _ => enums::shown(array),
+        DataType::Opaque(_) | DataType::Bytes => array,
+        _ => enums::shown(&array),
     };
-    let array = convert::to_type(&array, &arrow_type(element))?;
+    // Other kinds of lists can be trimmed only after their conversion.
+    let array = trimmed(&convert::to_type(&array, &arrow_type(element))?);
     let lists = array.as_list::<i32>();
-    let elements = convert::to_values(lists.values(), element.into())?;
-    let value = |row: usize| {
-        let ends = lists.value_offsets().get(row..row + 2);
-        let (Some(&[start, end]), false) = (ends, lists.is_null(row)) else {
-            return Value::Null;
-        };
-        let place = |offset: i32| usize::try_from(offset).unwrap_or_default();
-        let elements = elements.get(place(start)..place(end));
-        Value::Array(elements.unwrap_or_default().to_vec())
+    let (all, mut elements) = (lists.values(), Vec::new());
+    for start in (0..all.len()).step_by(UNCHECKED_ELEMENTS_MAX) {
+        if start > 0 {
+            work::step(UNCHECKED_ELEMENTS_MAX).map_err(external)?;
+        }
+        let part = all.slice(start, UNCHECKED_ELEMENTS_MAX.min(all.len() - start));
+        elements.push(convert::to_values(&part, element.into())?);
+    }
+    let mut elements = elements.into_iter().flatten();
+    let value = |(row, length): (usize, usize)| {
+        // Arrow can have elements for a NULL too.
+        let mut own = Vec::with_capacity(length);
+        own.extend(elements.by_ref().take(length));
+        match lists.is_null(row) {
+            true => Value::Null,
+            false => Value::Array(own),
+        }
     };
-    Ok((0..lists.len()).map(value).collect())
+    Ok(lists.offsets().lengths().enumerate().map(value).collect())
+}
+
+/// Returns lists without the elements of other rows, which a slice of an Arrow array keeps.
+fn trimmed(array: &ArrayRef) -> ArrayRef {
+    let Some(lists) = array.as_list_opt::<i32>() else {
+        return Arc::clone(array);
+    };
+    let (item, offsets, elements, nulls) = lists.clone().into_parts();
+    let [start, end] = [0, lists.len()].map(|row| offsets[row].unsigned_abs() as usize);
+    let elements = trimmed(&elements.slice(start, end - start));
+    let offsets = OffsetBuffer::from_lengths(offsets.lengths());
+    Arc::new(ListArray::new(item, offsets, elements, nulls))
 }
 
 /// Builds an Arrow array of lists.

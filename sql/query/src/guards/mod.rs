@@ -1,7 +1,7 @@
 //! Limits on the time and memory of queries.
 //!
-//! - [`checkpoints`] makes queries cancellable, and [`memory`] limits the memory that their
-//!   operators reserve.
+//! - [`checkpoints`] and [`ignored_nulls`] make queries cancellable, and [`memory`] limits the
+//!   memory that their operators reserve.
 //! - [`disk`] lets queries write to disk what does not fit into memory. Joins can do so only if
 //!   [`sorted_joins`] has replaced them.
 //! - [`bounded`] and [`windows`] limit the size of the results of functions. [`results`] checks the
@@ -19,6 +19,7 @@ pub mod constants;
 pub mod disk;
 pub mod expansion;
 pub mod grouping_sets;
+mod ignored_nulls;
 pub mod memory;
 mod portions;
 pub mod recursion;

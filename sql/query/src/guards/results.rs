@@ -5,6 +5,9 @@
 //! then. The function also checks values that are the same for all rows, such as the result of a
 //! subquery, because operators and other functions copy them for each row.
 //!
+//! The function fails too if the statement was cancelled. An operator with many calls therefore
+//! also checks those with small results, because each of them may read a long text.
+//!
 //! Plans are wrapped after they have been optimised, because the optimizer does not know the
 //! function.
 
@@ -25,6 +28,7 @@ use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
 
 use super::constants::compares;
+use crate::limits::UNCHECKED_CALLS_MAX;
 use crate::plan_visitors::transform_plan;
 
 static CHECK: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
@@ -36,11 +40,17 @@ static CHECK: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
 /// Checks the memory after each expression in `plan` whose result may be large.
 pub fn check_all(plan: LogicalPlan) -> Result<LogicalPlan> {
     let checked = transform_plan(plan, |node| {
-        if !has_large_results(&node)? {
+        if !may_need_checks(&node)? {
             return Ok(Transformed::no(node));
         }
         let mut schema = merge_schema(&node.inputs());
         schema.merge(node.schema());
+        let mut calls = 0;
+        node.apply_expressions(|expr| count_calls(expr, &mut calls))?;
+        let scope = Scope {
+            schema: &schema,
+            calls,
+        };
         let names = NamePreserver::new(&node);
         let is_join = matches!(node, LogicalPlan::Join(_));
         node.map_expressions(|expr| {
@@ -50,10 +60,10 @@ pub fn check_all(plan: LogicalPlan) -> Result<LogicalPlan> {
                 // the key by the text of the cast, which must not change.
                 Expr::Cast(_) | Expr::TryCast(_) if is_join => {
                     let checked =
-                        expr.map_children(|part| Ok(Transformed::yes(check(part, &schema)?)))?;
+                        expr.map_children(|part| Ok(Transformed::yes(check_in(part, scope)?)))?;
                     checked.data
                 }
-                _ => check(expr, &schema)?,
+                _ => check_in(expr, scope)?,
             };
             Ok(Transformed::yes(name.restore(checked)))
         })
@@ -63,18 +73,54 @@ pub fn check_all(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Checks the memory after each part of `expr` whose result may be large, and after `expr` itself.
 pub fn check(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let mut calls = 0;
+    count_calls(&expr, &mut calls)?;
+    check_in(expr, Scope { schema, calls })
+}
+
+/// The columns of an operator, and the number of calls in all of its expressions.
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    schema: &'a DFSchema,
+    calls: usize,
+}
+
+fn is_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(_) | Expr::Like(_))
+}
+
+fn count_calls(expr: &Expr, calls: &mut usize) -> Result<TreeNodeRecursion> {
+    expr.apply(|part| {
+        *calls += usize::from(is_call(part));
+        Ok(TreeNodeRecursion::Continue)
+    })
+}
+
+/// Returns true for a call with an argument of variable length.
+fn may_read_much(expr: &Expr, schema: &DFSchema) -> bool {
+    let is_long = |arg: &Expr| {
+        arg.get_type(schema)
+            .is_ok_and(|of| has_variable_length(&of))
+    };
+    match expr {
+        Expr::ScalarFunction(call) => call.args.iter().any(is_long),
+        other => is_call(other),
+    }
+}
+
+fn check_in(expr: Expr, scope: Scope<'_>) -> Result<Expr> {
     if let Expr::Alias(mut alias) = expr {
-        alias.expr = Box::new(check(*alias.expr, schema)?);
+        alias.expr = Box::new(check_in(*alias.expr, scope)?);
         return Ok(Expr::Alias(alias));
     }
-    let (expr, is_constant) = check_parts(expr, schema)?;
+    let (expr, is_constant) = check_parts(expr, scope)?;
     Ok(match is_constant {
-        true => checked(expr, schema),
+        true => checked(expr, scope),
         false => expr,
     })
 }
 
-fn has_large_results(node: &LogicalPlan) -> Result<bool> {
+fn may_need_checks(node: &LogicalPlan) -> Result<bool> {
     let is_evaluated = matches!(
         node,
         LogicalPlan::Projection(_)
@@ -87,7 +133,7 @@ fn has_large_results(node: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     if is_evaluated {
         node.apply_expressions(|expr| {
-            found = expr.exists(|part| Ok(may_be_large(part)))?;
+            found = expr.exists(|part| Ok(may_be_large(part) || is_call(part)))?;
             Ok(match found {
                 true => TreeNodeRecursion::Stop,
                 false => TreeNodeRecursion::Continue,
@@ -120,13 +166,13 @@ pub fn has_variable_length(of: &ArrowType) -> bool {
 
 /// Adds checks to the parts of `expr`. Also returns true if the value of `expr` is the same for all
 /// rows. The caller must then check this value if something copies it for each row.
-fn check_parts(expr: Expr, schema: &DFSchema) -> Result<(Expr, bool)> {
+fn check_parts(expr: Expr, scope: Scope<'_>) -> Result<(Expr, bool)> {
     if matches!(expr, Expr::HigherOrderFunction(_)) {
-        return Ok((checked(expr, schema), false));
+        return Ok((checked(expr, scope), false));
     }
     let mut constants = Vec::new();
     let expr = expr.map_children(|part| {
-        let (part, is_constant) = check_parts(part, schema)?;
+        let (part, is_constant) = check_parts(part, scope)?;
         constants.push(is_constant);
         Ok(Transformed::yes(part))
     })?;
@@ -140,16 +186,16 @@ fn check_parts(expr: Expr, schema: &DFSchema) -> Result<(Expr, bool)> {
         _ => true,
     };
     if !copies_constants {
-        return Ok((expr, false));
+        return Ok((checked(expr, scope), false));
     }
     let mut constants = constants.into_iter();
     let expr = expr.map_children(|part| {
         Ok(Transformed::yes(match constants.next() {
-            Some(true) => checked(part, schema),
+            Some(true) => checked(part, scope),
             _ => part,
         }))
     })?;
-    Ok((checked(expr.data, schema), false))
+    Ok((checked(expr.data, scope), false))
 }
 
 /// Returns true if the expression itself can make the value differ between rows, such as a column
@@ -166,12 +212,12 @@ fn depends_on_row(expr: &Expr) -> bool {
     ) || expr.is_volatile_node()
 }
 
-fn checked(expr: Expr, schema: &DFSchema) -> Expr {
+fn checked(expr: Expr, scope: Scope<'_>) -> Expr {
     let is_large = may_be_large(&expr)
         && expr
-            .get_type(schema)
+            .get_type(scope.schema)
             .is_ok_and(|of| has_variable_length(&of));
-    match is_large {
+    match is_large || (scope.calls > UNCHECKED_CALLS_MAX && may_read_much(&expr, scope.schema)) {
         true => Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&CHECK), vec![expr])),
         false => expr,
     }

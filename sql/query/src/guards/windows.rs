@@ -21,6 +21,7 @@ use sql_catalog::work;
 use sql_functions::bounded::Budget;
 use sql_functions::identified_by;
 
+use super::ignored_nulls;
 use crate::plan_visitors::transform_plan;
 
 /// Limits each aggregate function over a window in `plan`.
@@ -46,6 +47,9 @@ fn limit_function(expr: Expr) -> Result<Transformed<Expr>> {
     let fun = match fun {
         WindowFunctionDefinition::AggregateUDF(function) => {
             WindowFunctionDefinition::AggregateUDF(Bounded::function(function, Budget::default()))
+        }
+        WindowFunctionDefinition::WindowUDF(function) if params.null_treatment.is_some() => {
+            WindowFunctionDefinition::WindowUDF(ignored_nulls::checked(function))
         }
         fun @ WindowFunctionDefinition::WindowUDF(_) => fun,
     };

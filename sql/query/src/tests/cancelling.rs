@@ -11,13 +11,21 @@ use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 
 use super::fixture::{chat, spawn};
 
-/// Time that a query runs before it is cancelled. None of these queries would end earlier.
+/// Time that a query runs before it is cancelled.
 const CANCELLED_AFTER: Duration = Duration::from_millis(500);
 /// Longest time that a cancelled query may continue, also on a machine that is busy with other
 /// tests.
 const STOPS_WITHIN: Duration = Duration::from_secs(10);
 
 fn cancel(sql: &str) {
+    assert!(
+        !ends_or_stops(sql),
+        "{sql}: ended before it was cancelled, or returned a partial result"
+    );
+}
+
+/// Cancels a query unless it succeeds first. Returns true if it has returned a result.
+fn ends_or_stops(sql: &str) -> bool {
     let (database, ..) = chat();
     let cancelled = Arc::new(AtomicBool::new(false));
     let (sender, receiver) = mpsc::channel();
@@ -29,19 +37,18 @@ fn cancel(sql: &str) {
         // The receiver no longer exists if the test has failed.
         drop(sender.send(result));
     });
-    let early = receiver.recv_timeout(CANCELLED_AFTER);
-    assert!(
-        early.is_err(),
-        "{sql}: ended before it was cancelled: {early:?}"
-    );
+    if let Ok(early) = receiver.recv_timeout(CANCELLED_AFTER) {
+        assert!(early.is_ok(), "{sql}: {early:?}");
+        return true;
+    }
     cancelled.store(true, Ordering::Relaxed);
     let since = Instant::now();
     let result = receiver.recv_timeout(Duration::from_secs(60));
     let took = since.elapsed();
     println!("{took:?}: {sql}");
     assert!(took < STOPS_WITHIN, "{sql}: continued for {took:?}");
-    assert!(result.unwrap().is_err(), "{sql}: returned a partial result");
     thread.join().unwrap();
+    result.unwrap().is_ok()
 }
 
 #[test]
@@ -151,4 +158,50 @@ fn paths_in_json() {
             "SELECT jsonb_path_exists(jsonb_agg(i), '{path}') FROM generate_series(1, 10000) g(i)"
         ));
     }
+}
+
+#[test]
+fn one_call_with_long_texts() {
+    for call in [
+        "strpos(repeat('a', 4000000), repeat('a', 2000000) || 'b')",
+        "instr(repeat('a', 4000000), repeat('a', 2000000) || 'b')",
+        "to_char(now(), repeat('x', 9000000))",
+        "to_char(1, repeat('TH', 100000))",
+        "to_char(1, repeat(',S', 100000))",
+        "to_date('1', repeat('x', 9000000))",
+        "cardinality(string_to_array(repeat('a', 30000000), NULL))",
+        "to_tsvector(repeat('a ', 8000000))",
+        "to_tsvector(repeat('a.bc,', 30000))",
+        "('[' || repeat(' ', 1000000) || repeat('1,', 15000) || '1]')::vector",
+        "('[' || repeat('1,', 30000) || '1]')::jsonb @> ('1' || repeat('0', 100000))::jsonb",
+        r"'a' ~* repeat('[\u0001-\U0010ffff]', 5000)",
+    ] {
+        ends_or_stops(&format!("SELECT {call}"));
+    }
+}
+
+#[test]
+fn one_call_with_many_elements() {
+    for call in [
+        "array_has_all(array_agg(i), array_agg(i))",
+        "arrays_overlap(array_agg(i), array_agg(-i))",
+        "array_agg(ROW(i, i)) @> array_agg(ROW(i, i))",
+        "array_agg(ROW(ARRAY[i]))::text",
+        "'a' ~ string_agg('[a' || chr(70000 + 2 * i) || ']', '|') FILTER (WHERE i < 20000)",
+        "lead(nullif(i, i)) IGNORE NULLS OVER (ORDER BY i)",
+    ] {
+        ends_or_stops(&format!(
+            "SELECT {call} FROM generate_series(1, 60000) g(i)"
+        ));
+    }
+}
+
+#[test]
+fn many_calls_with_small_results() {
+    let calls: Vec<String> = (0..200).map(|n| format!("t ILIKE '%a%{n}%'")).collect();
+    cancel(&format!(
+        "SELECT {} FROM (SELECT max(repeat('a', 9000000 + i)) AS t \
+                         FROM generate_series(1, 1) g(i))",
+        calls.join(", ")
+    ));
 }

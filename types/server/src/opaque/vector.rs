@@ -164,7 +164,8 @@ fn parse(text: &str) -> Parsed<Vec<u8>> {
     let list = inside('[', ']')
         .or_else(|| inside('{', '}'))
         .ok_or(SYNTAX)?;
-    let numbers = list.split(',').filter(|_| !list.trim().is_empty());
+    let list = list.trim();
+    let numbers = list.split(',').filter(|_| !list.is_empty());
     stored(numbers.map(|number| number.trim().parse().map_err(|_| SYNTAX)))
 }
 

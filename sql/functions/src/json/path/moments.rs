@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt::{self, Display, Formatter};
 
 use chrono::{Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
+use sql_catalog::work;
 use types::SqlState;
 
 use super::errors::{Result, Stop, unfit};
@@ -247,6 +248,7 @@ fn pieces(template: &str) -> types::Result<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut rest = template;
     while let Some(first) = rest.chars().next() {
+        work::step(1)?;
         if let Some(quoted) = rest.strip_prefix('"') {
             rest = quoted;
             while let Some(next) = rest.chars().next() {

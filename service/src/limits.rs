@@ -347,6 +347,11 @@ pub const LIVE_LAST_MAX: usize = 10_000;
 /// Maximum number of rows with which a subscription of a WebSocket begins, since it sorts them.
 /// Beyond: `UNSUPPORTED`.
 pub const LIVE_SORTED_MAX: usize = 100_000;
+/// Maximum number of rows that the policies of a subscription newly admit at once. Beyond: a reset.
+pub const LIVE_ADMITTED_MAX: usize = 100_000;
+/// Memory for the rows that have joined the sets of a subscription's policies since its last read.
+/// Beyond: a reset.
+pub const LIVE_NEW_MEMBERS_MAX_BYTES: usize = 8 * MIB;
 /// Memory for the rows of tables with `durable = false` on one node. Beyond: the oldest rows of
 /// the user with the most are dropped.
 pub const RELAY_MEMORY_MAX_BYTES: usize = 256 * MIB;

@@ -41,7 +41,7 @@ pub fn encoded(events: Events, number: Option<usize>) -> Bytes {
         };
         text.extend(["event: ", name, "\n"]);
         if let Some(position) = position {
-            text.extend(["id: ", &events.ids.at(position).to_string(), "\n"]);
+            text.extend(["id: ", &events.id(at, position).to_string(), "\n"]);
         }
         push_data(&mut text, &data, events.has_more(at), number);
     }

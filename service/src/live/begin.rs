@@ -11,6 +11,7 @@ use types::{Error, ErrorCode, Result};
 
 use super::position::{EventId, EventIds};
 use super::read::TOO_OLD;
+use super::sets::OTHER_ROWS;
 use crate::consensus::View;
 use crate::limits::{LIVE_LAST_MAX, LIVE_SORTED_MAX};
 
@@ -118,6 +119,7 @@ impl Start {
             Start::ByKey {
                 after: Some(id), ..
             } => match id.position {
+                _ if id.ids == ids.not_resumable() => OTHER_ROWS,
                 _ if id.ids != ids => FOREIGN,
                 position if position > now => {
                     let message = "Last-Event-ID is later than the last change of the cluster";

@@ -7,7 +7,7 @@ use types::cell::{JsonStyle, push_json_string, write_json};
 use types::ids::{LogIndex, Version};
 use types::value::DataType;
 
-use super::position::EventIds;
+use super::position::{EventId, EventIds};
 use crate::share::Share;
 
 /// Memory of a row or a cell beside its text, in bytes.
@@ -35,7 +35,7 @@ pub struct Column {
 pub struct Row {
     /// Identifies the row among those of the subscription, also without a primary key.
     pub id: Vec<u8>,
-    /// The position in the log at which it was written.
+    /// The position in the log at which it was written, or newly admitted.
     pub version: Version,
     /// The JSON of each [`Column`], as in the result of a SELECT.
     pub cells: Vec<String>,
@@ -55,7 +55,7 @@ pub enum Event {
         /// The earliest position that stands for the same rows, and from which they can be resumed.
         earliest: Version,
     },
-    /// A row has begun to satisfy the condition.
+    /// A row has begun to satisfy the condition, or the policies have begun to admit it.
     Insert(Row),
     /// A row has changed from the first version to the second, and satisfies the condition in both.
     Update(Row, Row),
@@ -68,11 +68,14 @@ pub struct Events {
     /// The events, at least one.
     pub events: Vec<Event>,
     /// True if the commit of the last event has further events.
-    pub(super) is_unfinished: bool,
+    pub is_unfinished: bool,
+    /// True for newly admitted rows and the changes before them. They count as one commit, within
+    /// which a client cannot resume.
+    pub is_indivisible: bool,
     /// The columns of their rows.
     pub columns: Arc<[Column]>,
     /// Makes the ids of their positions.
-    pub ids: EventIds,
+    pub(super) ids: EventIds,
     /// False if their table is in memory.
     pub is_durable: bool,
     /// Their memory. Keep it until they are sent.
@@ -139,11 +142,20 @@ impl Row {
 }
 
 impl Events {
+    /// Returns the id of the event at this place, which has this position.
+    pub fn id(&self, at: usize, position: Version) -> EventId {
+        match self.is_indivisible && self.has_more(at) {
+            true => self.ids.not_resumable().at(position),
+            false => self.ids.at(position),
+        }
+    }
+
     /// Returns true if the event at this place is a change, and another event of its commit
     /// follows. All transactions of one log entry count as one commit.
     pub fn has_more(&self, at: usize) -> bool {
         let commit = self.events[at].commit();
         match self.events.get(at + 1) {
+            Some(_) if self.is_indivisible => true,
             Some(next) => commit.is_some() && next.commit() == commit,
             None => commit.is_some() && self.is_unfinished,
         }

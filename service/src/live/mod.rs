@@ -5,12 +5,13 @@
 //! a writer, and any node can continue it. [`subscriber`] checks its rights, [`begin`] decides
 //! where it starts, [`read`] returns its next events, and
 //! [`logs`] keeps the change logs that it reads. [`several`] opens many with one request.
-//! [`sets`] finds the changes of membership that reset it, and [`watch`] wakes it, with the help of
-//! [`fan_out`].
+//! [`sets`] finds changes of membership, after which [`growth`] sends the newly admitted rows.
+//! [`watch`] wakes it, with the help of [`fan_out`].
 
 mod begin;
 mod events;
 mod fan_out;
+mod growth;
 mod logs;
 mod position;
 mod read;

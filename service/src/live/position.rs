@@ -32,6 +32,11 @@ impl EventIds {
         EventIds(u64::from_be_bytes(std::array::from_fn(|at| hash[at])))
     }
 
+    /// Returns ids that nodes of all releases answer with a reset.
+    pub(super) fn not_resumable(self) -> EventIds {
+        EventIds(!self.0)
+    }
+
     /// Returns the id of the event at this position.
     pub fn at(self, position: Version) -> EventId {
         EventId {

@@ -48,6 +48,8 @@ pub(super) struct Found {
     pub bytes: usize,
     /// True if the commit of the last event has further events.
     pub is_unfinished: bool,
+    /// See [`super::Events::is_indivisible`].
+    pub is_indivisible: bool,
     /// Number of rows or changes that were read, including those that gave no event.
     count: usize,
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use sql::query::EarlierRows;
 use sql::{LiveKeys, LiveQuery, LiveSelect, Permissions};
 use storage::KeyRange;
 use storage::keys::meta;
@@ -62,7 +63,33 @@ pub struct Progress {
     pub is_idle: bool,
     pub watch: Watch,
     /// For each set of the query, the position up to which it is known not to have changed.
-    sets: Vec<Version>,
+    pub sets: Vec<Version>,
+    /// The position from which the client has resumed, as long as its rows may belong to other sets
+    /// than those of `followed`.
+    pub resumed: Option<Version>,
+    /// Set on the way to larger sets. `loading` then has the newly admitted rows.
+    pub growth: Option<Arc<Growth>>,
+}
+
+/// The state in which a subscription switches to larger sets, and the time by which it must.
+pub struct Growth {
+    pub view: View,
+    pub log: ChangeLog,
+    /// The query with the sets of `view`.
+    pub next: Arc<Followed>,
+    pub until: Instant,
+}
+
+/// The sets of a subscription's policies in a state.
+pub enum Sets {
+    /// The subscription may read.
+    Usable,
+    /// There are more changes to search.
+    Unknown,
+    /// They were the same up to this position, and a row has joined one since.
+    Grown(Version),
+    /// The subscription must begin again, for this reason.
+    Reset(&'static str),
 }
 
 /// The first rows while they are sent, and the time by which that must end.
@@ -97,9 +124,18 @@ impl Progress {
         }
     }
 
+    /// Moves to the rows that are left to load.
+    pub fn load_next(&mut self, left: Option<FirstRows>) {
+        match (&mut self.loading, left) {
+            (Some(loading), Some(left)) => loading.rows = left,
+            _ => self.loading = None,
+        }
+    }
+
     /// Lets the subscription begin again. Returns no events.
     pub fn end(&mut self, reason: &'static str) -> Option<Events> {
         (self.reset, self.is_over, self.loading) = (Some(reason), true, None);
+        self.growth = None;
         None
     }
 }
@@ -125,13 +161,19 @@ impl Subscriber {
         })
     }
 
-    /// Checks the query, and reads the sets of its policies in a state.
-    async fn bind(&self, view: &View, deadline: Instant) -> Result<(Followed, LiveKeys)> {
+    /// Checks the query, and reads the sets of its policies in a state with the `earlier` rows.
+    pub(super) async fn bind(
+        &self,
+        view: &View,
+        earlier: Arc<EarlierRows>,
+        deadline: Instant,
+    ) -> Result<(Followed, LiveKeys)> {
         let (service, call) = (&self.service, self.call(Vec::new(), deadline));
         let session = (service.planning).session(view, &call, &RequestState::default())?;
         let (state, select) = (Arc::clone(&view.state), Arc::clone(&self.select));
         let check = move || {
-            let (checked, bytes) = sql::work::with_size(|| session.live_query(&state, &select));
+            let (checked, bytes) =
+                sql::work::with_size(|| session.live_query(&state, &select, &earlier));
             Ok((checked?, bytes))
         };
         let ((query, by), bytes) = service.evaluate(&self.caller.user, deadline, check).await?;
@@ -162,7 +204,7 @@ impl Subscriber {
     pub async fn begin(&self, mut view: View, start: Start, deadline: Instant) -> Result<Progress> {
         let (service, user) = (&self.service, &self.caller.user);
         let (followed, by, log) = loop {
-            let (followed, by) = self.bind(&view, deadline).await?;
+            let (followed, by) = self.bind(&view, Arc::default(), deadline).await?;
             let table = match self.log(&view, &followed.query)? {
                 Ok(log) => break (Arc::new(followed), by, log),
                 Err(table) => table,
@@ -212,32 +254,33 @@ impl Subscriber {
             is_idle: false,
             watch,
             sets,
+            resumed,
+            growth: None,
         })
     }
 
-    /// Returns true if the sets of the policies have stayed the same up to this state, so that the
-    /// subscription may read it. Otherwise there are more changes to search, or it begins again.
-    pub async fn has_same_sets(
+    /// Searches for changes of the policies' sets up to this state.
+    pub async fn search_sets(
         &self,
         view: &View,
         progress: &mut Progress,
         deadline: Instant,
-    ) -> Result<bool> {
-        let service = &self.service;
+    ) -> Result<Sets> {
+        let (service, mut if_unchanged) = (&self.service, Sets::Usable);
         if progress.followed.query.may_age() {
-            let (followed, _) = self.bind(view, deadline).await?;
-            if !followed.query.is_like(&progress.followed.query) {
-                progress.end(OTHER_ROWS);
-                return Ok(false);
+            let (followed, _) = self.bind(view, Arc::default(), deadline).await?;
+            if followed.query.is_like(&progress.followed.query) {
+                let columns = Arc::clone(&progress.followed.columns);
+                progress.followed = Arc::new(Followed {
+                    columns,
+                    ..followed
+                });
+            } else {
+                if_unchanged = Sets::Reset(OTHER_ROWS);
             }
-            let columns = Arc::clone(&progress.followed.columns);
-            progress.followed = Arc::new(Followed {
-                columns,
-                ..followed
-            });
         }
         if progress.sets.is_empty() {
-            return Ok(true);
+            return Ok(if_unchanged);
         }
         for (at, set) in progress.followed.query.sets.iter().enumerate() {
             let table = &set.source().table.record;
@@ -251,18 +294,31 @@ impl Subscriber {
         let positions = progress.sets.clone();
         let search = move || sets::search(&followed.query, &state, &positions);
         let searched = service.evaluate(&self.caller.user, deadline, search);
-        match searched.await? {
-            Ok(reached) => progress.sets = reached,
-            Err(reason) => {
-                progress.end(reason);
-                return Ok(false);
+        let searched = match searched.await? {
+            Ok(searched) => searched,
+            Err(reason) => return Ok(Sets::Reset(reason)),
+        };
+        progress.sets = searched.reached;
+        let reached = progress.sets.iter().copied().min().unwrap_or_default();
+        if !searched.has_grown {
+            if reached < Version::end_of(view.index) {
+                return Ok(Sets::Unknown);
             }
+            progress.resumed = None;
+            return Ok(if_unchanged);
         }
-        let end = Version::end_of(view.index);
-        Ok(progress.sets.iter().all(|position| *position >= end))
+        Ok(match progress.ready_at_once {
+            // The first rows belong to the earlier sets, so they can be finished.
+            Some(_) => Sets::Usable,
+            None if progress.loading.is_some() || progress.watch.relayed.is_some() => {
+                Sets::Reset(OTHER_ROWS)
+            }
+            None => Sets::Grown(progress.resumed.unwrap_or(reached)),
+        })
     }
 
-    fn loading(&self, view: View, ranges: Vec<KeyRange>) -> Result<Option<Loading>> {
+    /// Takes the memory for the keys of rows to send. Returns none if there are no keys.
+    pub fn loading(&self, view: View, ranges: Vec<KeyRange>) -> Result<Option<Loading>> {
         if ranges.is_empty() {
             return Ok(None);
         }
@@ -399,6 +455,7 @@ impl Subscriber {
         Some(Events {
             events: found.events,
             is_unfinished: found.is_unfinished,
+            is_indivisible: found.is_indivisible,
             columns: Arc::clone(&progress.followed.columns),
             ids: progress.ids,
             is_durable: progress.watch.relayed.is_none(),

@@ -13,9 +13,10 @@ use utoipa::IntoParams;
 
 use super::begin::Start;
 use super::events::{Column, Event, Events};
+use super::growth;
 use super::read::{Found, Reached, TOO_OLD};
 use super::service::{LiveService, briefly};
-use super::subscriber::{Progress, Subscriber};
+use super::subscriber::{Progress, Sets, Subscriber};
 use crate::consensus::{View, too_late};
 use crate::gather::gathered;
 use crate::handler::{CallContext, OpensStream};
@@ -164,8 +165,18 @@ impl Subscription {
             Ok(checked) => checked,
             Err(reason) => return Ok(progress.end(reason)),
         };
-        if !subscriber.has_same_sets(&view, progress, deadline).await? {
-            return Ok(None);
+        if let Some(growing) = progress.growth.clone() {
+            let events = Box::pin(growth::read(subscriber, progress, growing, deadline)).await?;
+            return Ok(events.and_then(Events::unless_empty));
+        }
+        match subscriber.search_sets(&view, progress, deadline).await? {
+            Sets::Usable => {}
+            Sets::Unknown => return Ok(None),
+            Sets::Reset(reason) => return Ok(progress.end(reason)),
+            Sets::Grown(since) => {
+                let begun = growth::begin(subscriber, progress, (view, log), since, deadline);
+                return Box::pin(begun).await;
+            }
         }
         let followed = Arc::clone(&progress.followed);
         if let Some(loading) = &progress.loading {
@@ -178,10 +189,7 @@ impl Subscription {
             let Some(events) = subscriber.events(found, progress).await else {
                 return Ok(None);
             };
-            match (&mut progress.loading, left) {
-                (Some(loading), Some(left)) => loading.rows = left,
-                _ => progress.loading = None,
-            }
+            progress.load_next(left);
             return Ok(events.unless_empty());
         }
         progress.skip(view.index);

@@ -328,13 +328,15 @@ impl StatementSession {
         &self,
         state: &Arc<dyn Snapshot>,
         select: &sql::LiveSelect,
+        earlier: &Arc<sql::query::EarlierRows>,
     ) -> sql::Result<(sql::LiveQuery, sql::LiveKeys)> {
         // The condition runs in no statement, so it cannot take numbers from sequences.
         let session = Session {
             sequences: None,
             ..self.for_planner(&**state)?
         };
-        self.planner.engine().live_query(state, select, &session)
+        let engine = self.planner.engine().with_earlier(Arc::clone(earlier));
+        engine.live_query(state, select, &session)
     }
 
     /// Returns a file that the user may read through a table. `owner` is the user to whom the row

@@ -5,6 +5,7 @@
 //! files: no function reads a table from a file. Only operators write to disk, if they run out of
 //! memory, see [`super::disk`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
@@ -55,6 +56,9 @@ use crate::limits::{QUERY_MERGE_BYTES, RESULT_ROWS_MAX};
 use crate::tables::join_lookups::LookUpJoins;
 use crate::writes::with_tables::WithTables;
 
+/// Stored rows by their keys, as they were before they joined a set. `None` if a row did not exist.
+pub type EarlierRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
 /// Number of rows in the batches that DataFusion's operators exchange.
 const BATCH_ROWS: usize = 8_192;
 
@@ -71,6 +75,8 @@ pub struct QueryEngine {
     pub(super) with: Erased<WithTables>,
     /// The tables whose rows the query locks.
     pub(super) locked: Vec<TableId>,
+    /// The sets of policies have these rows instead of the present ones.
+    pub(super) earlier: Arc<EarlierRows>,
     disk: Option<Disk>,
 }
 
@@ -98,6 +104,7 @@ impl QueryEngine {
             memory: Arc::default(),
             with: Erased::default(),
             locked: Vec::new(),
+            earlier: Arc::default(),
             disk: None,
         }
     }
@@ -144,6 +151,15 @@ impl QueryEngine {
     pub(super) fn with_locked(&self, locked: Vec<TableId>) -> QueryEngine {
         QueryEngine {
             locked,
+            ..self.clone()
+        }
+    }
+
+    /// Returns an engine whose policies have the sets from before these rows joined them.
+    #[must_use]
+    pub fn with_earlier(&self, earlier: Arc<EarlierRows>) -> QueryEngine {
+        QueryEngine {
+            earlier,
             ..self.clone()
         }
     }

@@ -33,7 +33,7 @@ mod writes;
 
 pub use corrections::syntax::ctid::is_used as uses_ctid;
 pub use corrections::syntax::params;
-pub use engine::QueryEngine;
+pub use engine::{EarlierRows, QueryEngine};
 pub use formats::parquet_reader::ParquetReader;
 pub use formats::parquet_writer::ParquetWriter;
 pub use guards::disk::QueryDisk;
@@ -48,7 +48,7 @@ pub use policies::{Clause, Policies, Rule};
 pub use select::explained::plan_as_rows;
 pub use select::live::{LiveKeys, LiveQuery, LiveRow, LiveSelect};
 pub use select::live_index::{ColumnReader, Equality};
-pub use select::live_sets::{LiveSet, LiveSource};
+pub use select::live_sets::{LiveSet, LiveSource, SetChange};
 pub use select::locked_tables::LockedTable;
 pub use select::new_tables::Declared;
 pub use select::streamed::{ArrowWriter, Portion, RowStream};

@@ -42,7 +42,7 @@ async fn messages(user: &User, id: &str) -> Events {
 }
 
 #[tokio::test]
-async fn only_a_change_of_the_own_rooms_resets_a_stream() {
+async fn only_leaving_a_room_resets_a_stream() {
     let (_cluster, root, ann) = rooms().await;
     let mut events = messages(&ann, "").await;
     expect(&mut events, &["row 1", "ready"]).await;
@@ -60,7 +60,7 @@ async fn only_a_change_of_the_own_rooms_resets_a_stream() {
     root.ok(&post(6, 1)).await;
     root.ok("INSERT INTO desk.members VALUES ('ann', 2, 0)")
         .await;
-    expect(&mut events, &["reset", "row 2", "row 3", "ready"]).await;
+    expect(&mut events, &["insert 2", "insert 3"]).await;
     root.ok(&post(7, 2)).await;
     expect(&mut events, &["insert 7"]).await;
 

@@ -157,10 +157,22 @@ pub fn change(id: &str, event: &Event, columns: &[Column]) -> Option<String> {
         }
         Event::Reset(_) | Event::Row(_) | Event::Ready { .. } => return None,
     };
+    Some(change_with(id, &fields))
+}
+
+/// Returns one message for several inserts, or none if an event is something else.
+pub fn inserts(id: &str, events: &[Event], columns: &[Column]) -> Option<String> {
+    let rows = events.iter().map(|event| match event {
+        Event::Insert(new) => Some(row(new, columns, new.version)),
+        _ => None,
+    });
+    let rows = rows.collect::<Option<Vec<_>>>()?.join(",");
+    Some(change_with(id, &format!(r#""insert","rows":[{rows}]"#)))
+}
+
+fn change_with(id: &str, fields: &str) -> String {
     let id = json!(id);
-    Some(format!(
-        r#"{{"type":"change","subscription_id":{id},"change_type":{fields}}}"#
-    ))
+    format!(r#"{{"type":"change","subscription_id":{id},"change_type":{fields}}}"#)
 }
 
 fn object(

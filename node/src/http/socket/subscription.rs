@@ -165,6 +165,9 @@ impl Link {
 
 impl Sender<'_> {
     async fn send(&mut self, events: Events) -> Result<(), End> {
+        if events.is_indivisible {
+            return self.send_admitted(events).await;
+        }
         let (mut changes, mut end) = (Vec::new(), Ok(()));
         for event in events.events {
             match event {
@@ -191,6 +194,19 @@ impl Sender<'_> {
             }
         }
         end
+    }
+
+    /// Sends newly admitted rows. They must fit into one message, because a client can resume after
+    /// any message.
+    async fn send_admitted(&mut self, events: Events) -> Result<(), End> {
+        let message = messages::inserts(self.id, &events.events, &self.columns);
+        let Some(message) = message.filter(|_| !events.is_unfinished) else {
+            let reason = "the policies of the table now admit further rows";
+            return Err(End::Refused("CURSOR_EXPIRED", reason.to_owned()));
+        };
+        self.finish(None).await?;
+        let report = Report::Messages(vec![message], vec![events.memory]);
+        self.link.report(report).await
     }
 
     /// Adds one of the first rows. If the batch is full, sends it and waits until the client asks

@@ -326,7 +326,12 @@ impl Policies<'_> {
         for pair in reader.access.scan(read, &ranges, Direction::Forward) {
             let (key, stored) = pair?;
             work::step(1)?;
-            let Some(row) = reader.visible(&key, &stored)? else {
+            let stored = match self.engine.earlier.get(&key) {
+                None => &stored,
+                Some(Some(earlier)) => earlier,
+                Some(None) => continue,
+            };
+            let Some(row) = reader.visible(&key, stored)? else {
                 continue;
             };
             let (version, values) = reader.values(&row)?;

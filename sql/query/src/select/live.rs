@@ -217,7 +217,12 @@ impl QueryEngine {
         let holding = simple.iter().chain(&filters).chain(implied);
         let equality = Equality::choose(table, Some(&*keys), holding);
         let sets = policies.iter().flat_map(|filter| filter.sets());
-        let sets = sets.map(|set| LiveSet::new(set, session)).collect();
+        let negated = policies.map(|of| of.negated_sets()).unwrap_or_default();
+        let sets = sets.map(|set| {
+            let is_negated = negated.iter().any(|other| Arc::ptr_eq(other, set));
+            LiveSet::new(set, is_negated, session)
+        });
+        let sets = sets.collect();
         let query = LiveQuery {
             access,
             table: found,
@@ -272,6 +277,40 @@ impl LiveKeys {
     /// If the storage fails, and those of the limits on work.
     pub fn ranges(&self, query: &LiveQuery, read: &dyn Snapshot) -> Result<Vec<KeyRange>> {
         Ok(ranges::row_ranges(read, &query.access, &self.keys, &self.filters)?.ranges)
+    }
+
+    /// Calls `visit` with the key and the version of each matching row that `query` admits and
+    /// `earlier` does not, until it returns false. `earlier` is the same query with smaller sets.
+    ///
+    /// # Errors
+    /// Those of [`LiveKeys::ranges`] and of [`LiveQuery::row`].
+    pub fn newly_admitted(
+        &self,
+        query: &LiveQuery,
+        earlier: &LiveQuery,
+        read: &dyn Snapshot,
+        mut visit: impl FnMut(Vec<u8>, Version) -> bool,
+    ) -> Result<()> {
+        let (access, mut filters) = (&query.access, self.filters.clone());
+        let policies = access.filter().zip(earlier.access.filter());
+        if let Some(gained) = policies.and_then(|(new, old)| new.gained(old)) {
+            let Some(any) = gained.into_iter().reduce(Filter::or) else {
+                return Ok(());
+            };
+            filters.extend(split_conjunction_owned(any));
+        }
+        let ranges = ranges::row_ranges(read, access, &self.keys, &filters)?.ranges;
+        let (reader, old_reader) = (query.rows(read)?, earlier.rows(read)?);
+        for pair in access.scan(read, &ranges, Direction::Forward) {
+            let (key, stored) = pair?;
+            if let Some(row) = query.row(&reader, &key, &stored)?
+                && old_reader.visible(&key, &stored)?.is_none()
+                && !visit(key, row.version)
+            {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the keys of the last `count` matching rows, in ascending order.

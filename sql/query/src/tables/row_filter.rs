@@ -204,6 +204,48 @@ impl RowFilter {
         }
         sets
     }
+
+    /// Returns the sets in which a new member may hide a row.
+    pub(crate) fn negated_sets(&self) -> Vec<&Arc<PolicySet>> {
+        let filters = self.sets().into_iter().map(|set| &*set.rows).chain([self]);
+        let tests = filters.flat_map(RowFilter::set_tests);
+        let negated = tests.filter(|(.., wanted)| *wanted != Wanted::In);
+        negated.flat_map(|(test, ..)| test.sets()).collect()
+    }
+
+    /// Compares the filter with the same one for smaller sets. Returns conditions of which each
+    /// newly admitted row satisfies one, or `None` if no such conditions are known.
+    pub(crate) fn gained(&self, earlier: &RowFilter) -> Option<Vec<Expr>> {
+        let mut conditions = Vec::new();
+        let pairs = self.set_tests().into_iter().zip(earlier.set_tests());
+        for ((test, set, _), (old_test, old_set, _)) in pairs {
+            if set.members.keys().eq(old_set.members.keys()) {
+                continue;
+            }
+            conditions.push(match (&test.implied[..], &old_test.implied[..]) {
+                ([Expr::InList(all)], [Expr::InList(old)]) if set.values.len() == 1 => {
+                    // Both lists have the order of their sets.
+                    let (mut new, mut old) = (all.clone(), old.list.iter().peekable());
+                    new.list
+                        .retain(|value| old.next_if(|known| *known == value).is_none());
+                    Expr::InList(new)
+                }
+                (implied, _) => implied.iter().cloned().reduce(Expr::and)?,
+            });
+        }
+        Some(conditions)
+    }
+
+    /// Returns the parts of the filter that compare a row with a set.
+    fn set_tests(&self) -> Vec<(&RowFilter, &PolicySet, Wanted)> {
+        match &self.test {
+            Test::All(parts) | Test::Any(parts) => {
+                parts.iter().flat_map(|part| part.set_tests()).collect()
+            }
+            Test::Set { set, wanted, .. } => vec![(self, &**set, *wanted)],
+            Test::Expr(_) => Vec::new(),
+        }
+    }
 }
 
 /// Returns the first of these filters that has this result for a row.

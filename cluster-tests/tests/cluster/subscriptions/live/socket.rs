@@ -11,6 +11,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use super::notes;
+use crate::subscriptions::live_parents::{JOIN, organisations};
 
 struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
 
@@ -272,4 +273,32 @@ async fn with_an_allow_list_a_condition_only_compares_columns_with_values() {
         let reply = Socket::of(&ann).await.subscribe(&sql, json!({})).await;
         assert_eq!(reply["type"] == "error", is_refused, "{reply}");
     }
+}
+
+#[tokio::test]
+async fn newly_admitted_rows_come_in_one_message_or_end_the_subscription() {
+    let (_cluster, root, ann) = organisations().await;
+    let (mut socket, sql) = (Socket::of(&ann).await, "SELECT * FROM org.tasks");
+    socket.subscribe(sql, json!({})).await;
+    let first = socket.next().await;
+    assert_eq!(ids(&first["rows"]), json!([1]));
+    root.ok(JOIN).await;
+    let added = socket.next().await;
+    assert_eq!(ids(&added["rows"]), json!([2, 3, 4]));
+    socket
+        .subscribe(sql, json!({"from": seq(&added["rows"][2])}))
+        .await;
+    assert_eq!(socket.next().await["rows"], json!([]));
+    root.ok(
+        "INSERT INTO org.tasks SELECT n, 3, 0 FROM generate_series(101, 400) n;
+             INSERT INTO org.projects VALUES (3, 1)",
+    )
+    .await;
+    assert_eq!(socket.next().await["code"], "CURSOR_EXPIRED");
+
+    root.ok("DELETE FROM org.tasks WHERE id > 1").await;
+    let resumed = socket
+        .subscribe(sql, json!({"from": seq(&first["rows"][0])}))
+        .await;
+    assert_eq!(resumed["code"], "CURSOR_EXPIRED");
 }

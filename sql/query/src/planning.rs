@@ -8,13 +8,14 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::session::{Param, Session};
+use sql_catalog::work;
 use sql_functions::postgres::external;
 use sqlparser::ast;
 use storage::Snapshot;
-use types::ErrorCode;
 use types::ids::TableId;
 use types::schema::Table;
 use types::user_type::Domain;
+use types::{ErrorCode, SqlState};
 
 use super::context::{QueryContext, Source};
 use super::engine::QueryEngine;
@@ -24,7 +25,7 @@ use crate::corrections::failure::boxed;
 use crate::corrections::failure::{Phase, failure};
 use crate::corrections::relations;
 use crate::corrections::rewrite::correlated::{self, Subqueries};
-use crate::corrections::syntax::{ctid, params, refusals};
+use crate::corrections::syntax::{ctid, params, refusals, result_names};
 use crate::passes;
 use crate::plan_visitors::any_operator;
 use crate::select::locked_tables;
@@ -50,13 +51,7 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<PlannedQuery> {
         locked_tables::check(query, &self.state)?;
-        let planned = relations::with_result_names(query, |named| {
-            let bound = self
-                .with
-                .attach(params::bind(named, params).map_err(external)?);
-            self.logical_plan(read, bound, session)
-        });
-        let planned = match planned {
+        let planned = match self.resolve(read, query, session, params) {
             Ok(plan) => self.with_subqueries(plan, session).await,
             Err(error) => Err(error),
         };
@@ -69,6 +64,47 @@ impl QueryEngine {
                 *error = explained;
             }
             failure
+        })
+    }
+
+    /// Returns true if the expressions are valid in a SELECT from these relations. Runs no query.
+    ///
+    /// # Errors
+    /// Those of the storage and of the statement's limits.
+    pub fn can_select(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        exprs: &[&ast::Expr],
+        from: &[ast::TableWithJoins],
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<bool> {
+        work::long()?;
+        let mut query = sql_syntax::parse::query("SELECT 1")?;
+        if let ast::SetExpr::Select(select) = &mut *query.body {
+            let items = exprs.iter().enumerate();
+            let items = items.map(|(at, expr)| result_names::item(at, ast::Expr::clone(expr)));
+            select.projection.extend(items);
+            select.from = from.to_vec();
+        }
+        let resolved = self.resolve(read, &query, session, params);
+        match resolved.map_err(|error| failure(error, Phase::Planning)) {
+            Err(Failure::Refused(error)) if error.state != SqlState::OutOfMemory => Ok(false),
+            resolved => resolved.map(|_| true),
+        }
+    }
+
+    /// Returns the first plan of a query, in which all names are resolved.
+    fn resolve(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> DataFusionResult<LogicalPlan> {
+        relations::with_result_names(query, |named| {
+            let bound = params::bind(named, params).map_err(external)?;
+            self.logical_plan(read, self.with.attach(bound), session)
         })
     }
 

@@ -100,6 +100,38 @@ async fn an_update_of_hidden_rows_fails_without_their_values() {
 }
 
 #[tokio::test]
+async fn returning_never_shows_a_hidden_row() {
+    let (_cluster, root, ann) = desk().await;
+    root.ok("
+        CREATE POLICY edits ON desk.messages FOR UPDATE USING (true);
+        CREATE POLICY removes ON desk.messages FOR DELETE USING (true)")
+        .await;
+    // The query that evaluates RETURNING has the changed rows under this name.
+    let shadow = r#"WITH "?rows 0" AS (DELETE FROM desk.messages WHERE false RETURNING 1)"#;
+    for write in [
+        "DELETE FROM desk.messages m",
+        "UPDATE desk.messages m SET author = 'x'",
+    ] {
+        for (with, item, count) in [
+            ("", "(SELECT to_jsonb(z) FROM (SELECT m.*) z)", 1),
+            ("", "(WITH z AS (SELECT m.*) SELECT to_jsonb(z) FROM z)", 1),
+            ("", "to_jsonb(m)", 1),
+            ("", "(SELECT max(o.who) FROM desk.members o)", 2),
+            (shadow, r#"(SELECT jsonb_agg(z) FROM "?rows 0" z)"#, 2),
+        ] {
+            let (open, sql) = (
+                Open::begin(&ann).await,
+                format!("{with} {write} RETURNING {item}"),
+            );
+            let body = open.sql(&sql).await.body;
+            assert!(!body.to_string().contains("secret"), "{sql}: {body}");
+            assert_eq!(body["results"][0]["row_count"], count, "{sql}: {body}");
+            assert_eq!(open.sql("ROLLBACK").await.status, 200);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_write_cannot_commit_after_its_user_has_left() {
     let (_cluster, root, ann) = desk().await;
     for (id, leaver, status) in [(2, "bob", 200), (3, "ann", 409)] {
@@ -127,4 +159,22 @@ async fn the_last_rows_of_a_room_need_only_themselves_and_the_memberships() {
     assert_eq!(ann.rows(last).await.len(), 50);
     let read = keys().await - before;
     assert!((50.0..100.0).contains(&read), "{read} keys");
+}
+
+#[tokio::test]
+async fn an_empty_array_and_xmax_read_no_column() {
+    let (_cluster, root, ann) = desk().await;
+    root.ok(
+        "CREATE USER TABLE desk.box (id INT PRIMARY KEY, tags TEXT[]);
+         ALTER TABLE desk.box ENABLE ROW LEVEL SECURITY;
+         CREATE POLICY adds ON desk.box FOR INSERT WITH CHECK (true);
+         CREATE POLICY edits ON desk.box FOR UPDATE USING (true)",
+    )
+    .await;
+    for sql in [
+        "INSERT INTO desk.box (id) VALUES (1) RETURNING xmax = 0",
+        "UPDATE desk.box SET tags = ARRAY[]",
+    ] {
+        assert_eq!(ann.ok(sql).await["row_count"], 1, "{sql}");
+    }
 }

@@ -1,7 +1,6 @@
 //! Applies the policies of a table to the rows that a statement changes, as PostgreSQL does.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use sql_catalog::catalog::unchanged;
@@ -9,10 +8,6 @@ use sql_catalog::failure::Result;
 use sql_catalog::rounds::Rounds;
 use sql_catalog::unexpected::{Reason, Unexpected};
 use sql_query::{Clause, Ground, RowFilter, Rule};
-use sql_syntax::names::fold;
-use sql_syntax::statement::{Assignment, InsertValue};
-use sql_syntax::visitors::visit_expressions;
-use sqlparser::ast::{Expr, SelectItem, Visit};
 use storage::Snapshot;
 use types::grant::Privilege;
 use types::schema::{Role, Table};
@@ -176,68 +171,5 @@ impl WriteRules {
             "{row} row violates row-level security policy{policy}{part} for table \"{table}\""
         );
         Error::new(ErrorCode::PermissionDenied, message).of_table(table)
-    }
-}
-
-/// Finds out whether a statement reads columns of its table. In a subquery, a name counts even if
-/// it belongs to another table.
-pub(in crate::plan) struct Reads<'a> {
-    table: &'a Table,
-    alias: Option<&'a str>,
-    pub is_found: bool,
-}
-
-impl<'a> Reads<'a> {
-    /// Begins with the RETURNING clause.
-    pub fn of(table: &'a Table, alias: Option<&'a str>, items: &Option<Vec<SelectItem>>) -> Self {
-        let is_wildcard = |item: &SelectItem| {
-            matches!(
-                item,
-                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
-            )
-        };
-        let is_found = items.iter().flatten().any(is_wildcard);
-        let reads = Reads {
-            table,
-            alias,
-            is_found,
-        };
-        reads.or(items)
-    }
-
-    /// Searches another part of the statement.
-    pub fn or(mut self, part: &impl Visit) -> Self {
-        // Without policies, the result is not needed.
-        if self.is_found || !self.table.row_security {
-            return self;
-        }
-        let is_table = |name: String| name == self.table.name || Some(&*name) == self.alias;
-        let found = visit_expressions(part, |expr| {
-            let is_read = match expr {
-                Expr::Identifier(name) => {
-                    let name = fold(name);
-                    self.table.column_named(&name).is_some() || name == "ctid" || is_table(name)
-                }
-                Expr::CompoundIdentifier(_) | Expr::CompoundFieldAccess { .. } => true,
-                Expr::QualifiedWildcard(..) | Expr::Function(_) => expr.to_string().contains(".*"),
-                _ => false,
-            };
-            match is_read {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
-        });
-        self.is_found = found.is_break();
-        self
-    }
-
-    /// Searches the values of SET.
-    pub fn or_assigned(self, assignments: &[Assignment]) -> Self {
-        assignments
-            .iter()
-            .fold(self, |reads, set| match &set.value {
-                InsertValue::Expr(expr) => reads.or(expr),
-                InsertValue::Default => reads,
-            })
     }
 }

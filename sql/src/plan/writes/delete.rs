@@ -13,13 +13,14 @@ use types::grant::Privilege;
 use types::schema::{Route, RowOp, Table};
 
 use super::alias::Alias;
+use super::reads::{self, Clauses};
 use super::returning::Returning;
 use super::{joined, rounds, view_writes};
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::jobs::{self, rewrite};
 use crate::plan::rows::changes::RowChange;
-use crate::plan::rows::policies::{Reads, Usage};
+use crate::plan::rows::policies::Usage;
 use crate::plan::rows::{RowWriter, growth, references};
 
 pub(in crate::plan) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
@@ -32,8 +33,15 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, delete: &Delete) -> Res
 }
 
 async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -> Result<Plan> {
-    let reads = Reads::of(&table.record, delete.alias.as_deref(), &delete.returning);
-    let usage = Usage::Statement(Privilege::Delete, reads.or(&delete.selection).is_found);
+    let clauses = Clauses {
+        alias: delete.alias.as_deref(),
+        others: &delete.using,
+        assignments: &[],
+        selection: delete.selection.as_ref(),
+        returning: delete.returning.as_deref(),
+    };
+    let is_blind = clauses.are_blind(context, &table.record)?;
+    let usage = Usage::Statement(Privilege::Delete, !is_blind);
     let mut writer = RowWriter::new(context, &table, permissions::DELETE, usage)?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
@@ -68,7 +76,9 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
     let row_count = rounds::changed(context, stored.len());
     let returned = match returning {
         Some(returning) => {
-            let values = stored.iter().map(|row| row.values.clone());
+            let values = stored
+                .iter()
+                .map(|row| reads::returned(&row.values, is_blind));
             Some(returning.rows(context, values.collect()).await?)
         }
         None => None,

@@ -22,6 +22,7 @@ use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
 use super::insert_returning::InsertReturning;
+use super::reads::Clauses;
 use super::returning::shows_query;
 use super::upsert::{self, Upsert};
 use super::view_writes;
@@ -29,7 +30,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::{AuditEntry, Plan};
 use crate::plan::jobs;
 use crate::plan::rows::changes::{RowChange, too_many_rows};
-use crate::plan::rows::policies::{Reads, Usage};
+use crate::plan::rows::policies::Usage;
 use crate::plan::rows::triggers::Event;
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::{column_position, is_always_identity};
@@ -58,10 +59,16 @@ async fn plan_for(
 ) -> Result<Plan> {
     let alias = insert.alias.as_deref();
     let privileges = insert.privileges();
+    let items = super::insert_returning::items(&table.record, insert, false);
+    let clauses = Clauses {
+        alias,
+        returning: items.as_deref(),
+        ..Clauses::default()
+    };
     // The target of ON CONFLICT reads the columns of its key.
     let reads = insert.on_conflict.iter().any(|of| of.target.is_some())
         || privileges.contains(&Privilege::Update)
-        || Reads::of(&table.record, alias, &insert.returning).is_found;
+        || !clauses.are_blind(context, &table.record)?;
     let usage = Usage::Statement(Privilege::Insert, reads);
     let mut writer = RowWriter::new(context, &table, &privileges, usage)?;
     if insert.without_messages {
@@ -100,7 +107,7 @@ async fn plan_for(
     };
     let row_count = changes.len() as u64;
     let returned = match returning {
-        Some(returning) => Some(returning.rows(context, &changes).await?),
+        Some(returning) => Some(returning.rows(context, &changes, !reads).await?),
         None => None,
     };
     let changes = writer.without_unchanged(changes)?;

@@ -17,6 +17,7 @@ use sqlparser::ast::{Expr, Ident, SelectItem, Value as Literal};
 use types::schema::Table;
 use types::value::Value;
 
+use super::reads;
 use super::returning::Returning;
 use crate::plan::context::Context;
 use crate::plan::rows::changes::RowChange;
@@ -58,7 +59,12 @@ impl InsertReturning {
     ///
     /// # Errors
     /// Those of [`Returning::rows`].
-    pub async fn rows(self, context: &Context<'_>, changes: &[RowChange]) -> Result<Rows> {
+    pub async fn rows(
+        self,
+        context: &Context<'_>,
+        changes: &[RowChange],
+        is_blind: bool,
+    ) -> Result<Rows> {
         let is_separate = self.of_updated.is_some();
         let is_updated =
             |change: &RowChange| is_separate && matches!(change, RowChange::Update { .. });
@@ -67,7 +73,7 @@ impl InsertReturning {
                 .iter()
                 .filter(|change| is_updated(change) == updated);
             let chosen = chosen.filter_map(RowChange::after);
-            chosen.map(<[Value]>::to_vec).collect()
+            chosen.map(|row| reads::returned(row, is_blind)).collect()
         };
         let mut result = self.of_inserted.rows(context, rows(false)).await?;
         let Some(of_updated) = self.of_updated else {

@@ -7,6 +7,7 @@ pub(super) mod insert;
 pub(super) mod insert_returning;
 pub(super) mod joined;
 pub(super) mod merge;
+mod reads;
 mod released_keys;
 pub(super) mod returning;
 pub(super) mod rounds;

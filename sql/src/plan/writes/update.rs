@@ -16,6 +16,7 @@ use types::{Error, ErrorCode};
 
 use super::alias::Alias;
 use super::assignments::{Assignments, check_kind};
+use super::reads::{self, Clauses};
 use super::released_keys::{self, Updated};
 use super::returning::Returning;
 use super::{joined, rounds, view_writes};
@@ -23,7 +24,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::jobs::{self, rewrite};
 use crate::plan::rows::changes::RowChange;
-use crate::plan::rows::policies::{Reads, Usage};
+use crate::plan::rows::policies::Usage;
 use crate::plan::rows::{RowWriter, references};
 
 pub(in crate::plan) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan> {
@@ -39,13 +40,18 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, update: &Update) -> Res
 
 async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -> Result<Plan> {
     check_kind(&table.record)?;
-    let reads = Reads::of(&table.record, update.alias.as_deref(), &update.returning);
-    let reads = reads.or(&update.selection).or_assigned(&update.assignments);
-    let usage = Usage::Statement(Privilege::Update, reads.is_found);
+    let clauses = Clauses {
+        alias: update.alias.as_deref(),
+        others: &update.from,
+        assignments: &update.assignments,
+        selection: update.selection.as_ref(),
+        returning: update.returning.as_deref(),
+    };
+    let is_blind = clauses.are_blind(context, &table.record)?;
+    let usage = Usage::Statement(Privilege::Update, !is_blind);
     let writer = RowWriter::new(context, &table, permissions::UPDATE, usage)?;
-    let changes_hidden = !reads.is_found && writer.reader.access.filter().is_some();
-    match plan_with(writer, &table, update).await {
-        Err(Failure::Refused(error)) if changes_hidden => Err(without_values(error).into()),
+    match plan_with(writer, &table, update, is_blind).await {
+        Err(Failure::Refused(error)) if is_blind => Err(without_values(error).into()),
         planned => planned,
     }
 }
@@ -65,6 +71,7 @@ async fn plan_with(
     mut writer: RowWriter<'_>,
     table: &Found<Table>,
     update: &Update,
+    is_blind: bool,
 ) -> Result<Plan> {
     let context = writer.context;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
@@ -104,7 +111,10 @@ async fn plan_with(
     let new = assignments.apply(&writer, &old)?;
     let row_count = rounds::changed(context, stored.len());
     let returned = match returning {
-        Some(returning) => Some(returning.rows(context, new.clone()).await?),
+        Some(returning) => {
+            let values = new.iter().map(|row| reads::returned(row, is_blind));
+            Some(returning.rows(context, values.collect()).await?)
+        }
         None => None,
     };
     let message = format!("Updated {row_count} row(s)");

@@ -48,3 +48,7 @@ pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;
 /// Maximum number of calls of functions and LIKE that an operator evaluates at once. Beyond: it
 /// checks for cancellation after each call that reads a text or a list.
 pub const UNCHECKED_CALLS_MAX: usize = 32;
+
+/// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
+/// not narrow a scan further.
+pub const RANGES_MAX: usize = 1_000;

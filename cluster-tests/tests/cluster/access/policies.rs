@@ -132,6 +132,40 @@ async fn returning_never_shows_a_hidden_row() {
 }
 
 #[tokio::test]
+async fn plans_and_their_counts_do_not_depend_on_hidden_rows() {
+    let (_cluster, root, ann) = desk().await;
+    root.ok(
+        "
+        CREATE INDEX ON desk.messages (upper(author));
+        INSERT INTO desk.messages VALUES (1, 2, 'cy', 'x'), (1, 3, 'bob', '8'), (1, 4, 'bob', '9')",
+    )
+    .await;
+    let observe = async || {
+        let mut seen = Vec::new();
+        for rest in [
+            "WHERE body = 'x'",
+            "WHERE body = 'x' AND room > 0",
+            "WHERE body > '8'",
+            "WHERE upper(author) = 'CY'",
+            "WHERE body = 'x' AND room = (SELECT min(room) FROM desk.members)",
+            "JOIN (VALUES ('x'), ('7')) v (body) USING (body)",
+        ] {
+            let query = format!("SELECT id FROM desk.messages {rest}");
+            seen.push(ann.cells(&query).await);
+            seen.push(ann.cells(&format!("EXPLAIN {query}")).await);
+            seen.push(ann.cells(&format!("EXPLAIN ANALYZE {query}")).await[0].take());
+        }
+        seen
+    };
+    let before = observe().await;
+    for ids in ["2, 1500", "1501, 10100"] {
+        let rows = format!("SELECT 2, n, 'cy', 'x' FROM generate_series({ids}) n");
+        root.ok(&format!("INSERT INTO desk.messages {rows}")).await;
+        assert_eq!(observe().await, before);
+    }
+}
+
+#[tokio::test]
 async fn a_write_cannot_commit_after_its_user_has_left() {
     let (_cluster, root, ann) = desk().await;
     for (id, leaver, status) in [(2, "bob", 200), (3, "ann", 409)] {

@@ -14,8 +14,9 @@ use types::schema::{Column, KeyOrder, Table};
 use types::value::{DataType, Value};
 
 use crate::engine::QueryEngine;
+use crate::limits::RANGES_MAX;
 use crate::tables::keys::of_text;
-use crate::tables::ranges::{self, RANGES_MAX};
+use crate::tables::ranges;
 
 /// Returns the expression and the condition of the index that finds the rows with a file in this
 /// column. Its key is the id of the file, because a whole cell can be too long for a key.

@@ -35,8 +35,8 @@ use sql_functions::operator_without_expressions;
 use sql_functions::rule_named;
 
 use super::provider::TableScan;
-use super::ranges::RANGES_MAX;
 use crate::guards::checkpoints;
+use crate::limits::RANGES_MAX;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Key = Arc<dyn PhysicalExpr>;

@@ -4,11 +4,13 @@
 //!   [`row_filter`] the conditions of policies.
 //! - [`provider`] lets DataFusion scan a table, and [`reader`] puts its rows into batches.
 //! - [`keys`] describes the keys of a table, and [`ranges`] converts filters to ranges of keys.
-//!   [`implied`] proves that a partial index has all rows of a query.
+//!   [`implied`] proves that a partial index has all rows of a query, and [`indexed_rows`] finds
+//!   the rows of index entries.
 //! - [`index_order`] reads rows in the order of a key, so that they need no sort.
 
 pub mod implied;
 pub mod index_order;
+mod indexed_rows;
 pub mod join_lookups;
 pub mod keys;
 pub mod provider;

@@ -23,6 +23,7 @@ use sql_functions::values::convert;
 use storage::{Direction, KeyRange, Snapshot};
 use types::schema::Table;
 
+use super::indexed_rows::contain;
 use super::keys::{TableKeys, bare};
 use super::ranges::{self, RowRanges};
 use super::reader::{OrderedPath, Path, Reader};
@@ -245,10 +246,13 @@ impl TableScan {
         scan.filters
             .push(self.column(column).in_list(values, false));
         let mut found = self.stored.path(&scan.filters)?;
-        // A path from an index has one range for each row. Keep it unless the new one is shorter.
         let known = &self.path;
-        let has_fewer = known.index.is_some() && known.path.ranges.len() <= found.path.ranges.len();
-        if !has_fewer && !self.stored.is_whole(&found.path) {
+        if known.index.is_some() {
+            // A path from an index has one range for each row. Choosing the shorter path instead
+            // would reveal the number of hidden rows.
+            let rows = &mut scan.path.path.ranges;
+            rows.retain(|row| contain(&found.path.ranges, &row.start));
+        } else if !self.stored.is_whole(&found.path) {
             if known.path.direction == Direction::Reverse {
                 found.path = found.path.reversed();
             }

@@ -9,7 +9,6 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use sql_catalog::failure::Result;
-use sql_catalog::work;
 use sql_functions::values::convert;
 use storage::keys::{Kind, encoding, rows};
 use storage::{Direction, KeyRange, Snapshot};
@@ -19,18 +18,11 @@ use types::schema::KeyOrder;
 use types::value::{DataType, Value};
 
 use super::implied;
+use super::indexed_rows::Entries;
 use super::keys::{IndexKeys, KeyPart, TableKeys, key_of_result};
 use super::reader::Path;
-use super::row_reader::{RowAccess, row_key_of_entry};
-
-/// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
-/// not narrow a scan further.
-pub const RANGES_MAX: usize = 1_000;
-/// Maximum number of rows that a scan looks up in an index. If there are more, it reads all rows.
-const INDEXED_ROWS_MAX: usize = 10_000;
-/// Number of consecutive rows that can be read in the time of one lookup. An index that finds many
-/// rows is used only if the table has at least this many rows for each of them.
-const ROWS_PER_LOOKUP: usize = 10;
+use super::row_reader::RowAccess;
+use crate::limits::RANGES_MAX;
 
 /// The values that a filter allows for a part of a key.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,18 +103,40 @@ fn by_filters(
     filters: &[Expr],
 ) -> Result<RowRanges> {
     let by_key = all_bounds(&keys.primary_key, filters);
-    if let Some(lookup) = lookups(keys, &by_key, filters).pop()
-        && let Some(ranges) = lookup.rows(read, access)?
-    {
-        return Ok(RowRanges {
-            ranges,
-            index: Some(lookup.index.name.clone()),
-        });
+    let ranges = key_ranges(access.prefix(), &keys.primary_key, &by_key);
+    if let Some(lookup) = lookups(keys, &by_key, filters).pop() {
+        let entries = lookup.entries(read, access);
+        let found = match access.filter() {
+            None => entries.few_rows()?,
+            Some(policies) => entries.few_visible_rows(&ranges, || {
+                by_policies(read, access, keys, &policies.implied)
+            })?,
+        };
+        if let Some(ranges) = found {
+            let index = Some(lookup.index.name.clone());
+            return Ok(RowRanges { ranges, index });
+        }
     }
     Ok(RowRanges {
-        ranges: key_ranges(access.prefix(), &keys.primary_key, &by_key),
+        ranges,
         index: None,
     })
+}
+
+/// Returns ranges that have all visible rows. `implied` are the filters that the policies imply.
+fn by_policies(
+    read: &dyn Snapshot,
+    access: &RowAccess,
+    keys: &TableKeys,
+    implied: &[Expr],
+) -> Result<Vec<KeyRange>> {
+    let by_key = all_bounds(&keys.primary_key, implied);
+    if let Some(lookup) = lookups(keys, &by_key, implied).pop()
+        && let Some(ranges) = lookup.entries(read, access).rows()?
+    {
+        return Ok(ranges);
+    }
+    Ok(key_ranges(access.prefix(), &keys.primary_key, &by_key))
 }
 
 /// Returns paths that together have every row of the owner that passes all `filters`. Each has its
@@ -148,8 +162,7 @@ pub fn descending_paths(
         direction,
         ..Path::rows(vec![range])
     };
-    let prefix = entries_prefix(access, lookup.index);
-    let ranges = key_ranges(prefix, &lookup.index.parts, &lookup.bounds);
+    let ranges = lookup.entries(read, access).ranges;
     Ok(ranges.into_iter().map(path).collect())
 }
 
@@ -239,46 +252,17 @@ impl<'a> Lookup<'a> {
         (rest.len() == primary_key.len() && follows_key(true)).then_some(Direction::Forward)
     }
 
-    /// Finds the rows in the index, and returns a range for each. Returns `None` if there are so
-    /// many that reading the whole table is faster.
-    fn rows(&self, read: &dyn Snapshot, access: &RowAccess) -> Result<Option<Vec<KeyRange>>> {
-        let (table, rows_prefix) = (access.table(), access.prefix());
-        let mut found = Vec::new();
-        let prefix = entries_prefix(access, self.index);
-        for range in key_ranges(prefix, &self.index.parts, &self.bounds) {
-            for pair in read.scan(&range, Direction::Forward) {
-                let (key, stored) = pair?;
-                if found.len() == INDEXED_ROWS_MAX {
-                    return Ok(None);
-                }
-                work::step(1)?;
-                found.push(KeyRange::only(row_key_of_entry(table, &key, &stored)?));
-            }
+    /// Returns the entries of the index that are within the bounds.
+    fn entries<'e>(&'e self, read: &'e dyn Snapshot, access: &'e RowAccess) -> Entries<'e> {
+        let (index, prefix) = (self.index, entries_prefix(access, self.index));
+        Entries {
+            read,
+            access,
+            index,
+            ranges: key_ranges(prefix.clone(), &index.parts, &self.bounds),
+            prefix,
         }
-        if found.len() > RANGES_MAX && !has_rows(read, &rows_prefix, found.len() * ROWS_PER_LOOKUP)?
-        {
-            return Ok(None);
-        }
-        found.sort_unstable_by(|a, b| a.start.cmp(&b.start));
-        Ok(Some(found))
     }
-}
-
-/// Returns true if at least `count` keys have this prefix. The keys are not recorded as read by a
-/// SERIALIZABLE transaction, because they only decide whether an index is used, which does not
-/// change the result.
-fn has_rows(read: &dyn Snapshot, prefix: &[u8], count: usize) -> Result<bool> {
-    let read = read.unrecorded().unwrap_or(read);
-    let mut seen = 0;
-    for pair in read
-        .scan(&KeyRange::prefix(prefix), Direction::Forward)
-        .take(count)
-    {
-        pair?;
-        work::step(1)?;
-        seen += 1;
-    }
-    Ok(seen == count)
 }
 
 /// Returns the prefix of the entries of an index for the rows of one owner.

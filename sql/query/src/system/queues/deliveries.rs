@@ -14,8 +14,8 @@ use types::value::Value;
 use super::columns::{DELIVERIES, STEPS};
 use super::filters::Wanted;
 use super::scan::{BATCH_RECORDS_MAX, Queue, QueueRows, Source};
+use crate::limits::RANGES_MAX;
 use crate::system::rows::{Columns, int, optional_number, optional_text, text_or_null};
-use crate::tables::ranges::RANGES_MAX;
 
 /// The deliveries that are young enough at the time `now`. Apply may not have removed older ones.
 #[derive(Clone)]

@@ -14,8 +14,9 @@ use types::schema::KeyOrder;
 use types::value::{DataType, Value};
 
 use super::columns::{GROUP, KEY, OFFSET, PARTITION, TOPIC, USER};
+use crate::limits::RANGES_MAX;
 use crate::tables::keys::KeyPart;
-use crate::tables::ranges::{self, Allowed, RANGES_MAX};
+use crate::tables::ranges::{self, Allowed};
 
 const ALL_NUMBERS: Range<u64> = 0..u64::MAX;
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::settings::{
-    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, SETTINGS as FIXED, switch,
+    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, ROW_SECURITY, SETTINGS as FIXED,
+    switch,
 };
 use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
@@ -152,7 +153,7 @@ impl Settings {
             let message = format!("invalid value for parameter \"{name}\": it can only be {known}");
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }
-        if name == COPY_IN_PARTS && switch(&value).is_none() {
+        if matches!(name, COPY_IN_PARTS | ROW_SECURITY) && switch(&value).is_none() {
             let message = format!("parameter \"{name}\" requires a Boolean value");
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }

@@ -14,6 +14,8 @@ pub use sql_syntax::parse::switch;
 pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
 /// The setting that limits the time for which a statement waits for a lock.
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
+/// The setting that, when it is off, fails the statements that policies bind.
+pub const ROW_SECURITY: &str = "row_security";
 /// The units of a timeout with their milliseconds, from the longest to the shortest.
 const TIME_UNITS: [(&str, u32); 5] = [
     ("d", 86_400_000),
@@ -59,7 +61,8 @@ pub const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// The other settings, which clients can change, with their default values. Only
-/// `duet.copy_in_parts`, [`LOCK_TIMEOUT`] and [`STATEMENT_TIMEOUT`] have an effect.
+/// `duet.copy_in_parts`, [`LOCK_TIMEOUT`], [`ROW_SECURITY`] and [`STATEMENT_TIMEOUT`] have an
+/// effect.
 pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("application_name", ""),
     ("client_min_messages", "notice"),
@@ -73,7 +76,7 @@ pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("lc_numeric", "C"),
     ("lc_time", "C"),
     ("lock_timeout", "0"),
-    ("row_security", "on"),
+    (ROW_SECURITY, "on"),
     ("statement_timeout", "0"),
     ("synchronous_commit", "on"),
 ];

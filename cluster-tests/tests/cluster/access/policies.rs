@@ -1,9 +1,12 @@
 //! Tests policies with workers, USER tables and concurrent removals, and the keys that a query
 //! reads. `policy_cases.rs` compares the rest with PostgreSQL.
 
+use cluster_tests::user::{PASSWORD, ROOT_PASSWORD};
 use cluster_tests::{Cluster, User};
 use serde_json::json;
+use tokio_postgres::error::SqlState;
 
+use crate::postgres::clients::connect;
 use crate::subscriptions::live::costs::keys_read;
 use crate::transactions::open_transactions::Open;
 
@@ -163,6 +166,44 @@ async fn plans_and_their_counts_do_not_depend_on_hidden_rows() {
         root.ok(&format!("INSERT INTO desk.messages {rows}")).await;
         assert_eq!(observe().await, before);
     }
+}
+
+#[tokio::test]
+async fn without_row_security_a_statement_fails_instead_of_missing_rows() {
+    let (cluster, root, _ann) = desk().await;
+    root.ok("CREATE VIEW desk.bodies AS SELECT body FROM desk.messages")
+        .await;
+    let ann = connect(&cluster, 0, "ann", PASSWORD).await;
+    let admin = connect(&cluster, 0, "root", ROOT_PASSWORD).await;
+    let off = "SET row_security = off; SELECT count(*) FROM pg_class";
+    ann.batch_execute(off).await.unwrap();
+    admin.batch_execute(off).await.unwrap();
+    for (client, sql) in [
+        (
+            &ann,
+            "SELECT * FROM desk.messages WHERE room = 1 AND id = 1",
+        ),
+        (&ann, "SELECT * FROM desk.bodies"),
+        (&ann, "COPY desk.messages TO STDOUT"),
+        (&ann, "INSERT INTO desk.messages VALUES (1, 2, 'ann', 'hi')"),
+        (&ann, "DELETE FROM desk.messages"),
+        (
+            &admin,
+            "EXECUTE AS USER 'ann' (SELECT * FROM desk.messages)",
+        ),
+    ] {
+        let error = client.batch_execute(sql).await.unwrap_err();
+        assert_eq!(
+            error.code(),
+            Some(&SqlState::INSUFFICIENT_PRIVILEGE),
+            "{sql}"
+        );
+    }
+    let all = "SELECT * FROM desk.messages";
+    assert_eq!(admin.execute(all, &[]).await.unwrap(), 2);
+    assert!(ann.batch_execute("SET row_security = never").await.is_err());
+    ann.batch_execute("RESET row_security").await.unwrap();
+    assert_eq!(ann.execute(all, &[]).await.unwrap(), 1);
 }
 
 #[tokio::test]

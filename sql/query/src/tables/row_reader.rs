@@ -10,6 +10,7 @@ use sql_catalog::catalog::{Catalog, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
+use sql_functions::settings::{ROW_SECURITY, switch};
 use storage::keys::{Kind, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read};
 use types::enum_type::add_label;
@@ -81,7 +82,8 @@ impl RowAccess {
 
 impl<T: Deref<Target = Table>> RowAccess<T> {
     /// Opens the rows of the session's user. Returns `PERMISSION_DENIED` if a privilege is missing.
-    /// If the policies of the table bind the user, `policies` must return their filter.
+    /// If the policies of the table bind the user, `policies` must return their filter. The
+    /// setting `row_security = off` makes that an error too.
     pub fn for_caller(
         read: &dyn Read,
         catalog: &Catalog,
@@ -92,8 +94,17 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
     ) -> Result<Self> {
         let permissions = Permissions::new(read, catalog, session);
         permissions.require(&table, privileges)?;
+        let is_bound = permissions.is_bound(&table)?;
+        let setting = || switch(session.settings?.get(ROW_SECURITY)?);
+        if is_bound && setting() == Some(false) {
+            let message = format!(
+                "query would be affected by row-level security policy for table \"{}\"",
+                table.name
+            );
+            return Err(Error::new(ErrorCode::PermissionDenied, message).into());
+        }
         Ok(RowAccess {
-            filter: permissions.is_bound(&table)?.then(policies).transpose()?,
+            filter: is_bound.then(policies).transpose()?,
             owner: owner(&table, session).map(str::to_owned),
             table,
             reason: None,

@@ -103,7 +103,7 @@ impl Job {
         self.write_or_panic(JobWrite::new(sql, params));
     }
 
-    /// Like [`Job::write`], but runs as the worker's own user, as SHARED tables require.
+    /// Like [`Job::write`], but runs as the worker's own user, whom no policy binds.
     #[track_caller]
     pub fn write_as_worker(&self, sql: &str, params: Vec<Value>) {
         self.write_or_panic(JobWrite::new(sql, params).by_worker());

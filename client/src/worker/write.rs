@@ -45,7 +45,7 @@ impl JobWrite {
         self
     }
 
-    /// Runs the statement as the worker's own user, as SHARED tables require.
+    /// Runs the statement as the worker's own user, whom no policy binds.
     pub fn by_worker(mut self) -> JobWrite {
         self.writer = Writer::Worker;
         self

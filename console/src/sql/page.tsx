@@ -23,7 +23,7 @@ type State =
   | { is: "failed"; request: Run; error: unknown }
   | { is: "done"; request: Run; first: number; outcome: Outcome };
 
-const AS_USER = "As user takes a single statement, on USER and STREAM tables.";
+const AS_USER = "As user takes a single statement, with the rights of that user.";
 
 function remains(error: unknown, { asUser }: Run): string {
   if (!(error instanceof DuetError)) return "";

@@ -1,4 +1,4 @@
-// The worker that answers in rooms. Their tables are SHARED, so it writes as itself.
+// The worker that answers in rooms. It writes as itself, because users may not post answers.
 
 import type { ModelMessage } from "ai";
 import { Client, Reject, type Job } from "duetdb";

@@ -156,9 +156,9 @@ export class Job<R = Row> {
 
   /**
    * Adds a statement to the transaction that acknowledges the message. It runs as the message's
-   * user, or as the worker if there is none. To write a SHARED table for a message that has a user,
-   * pass `asUser: false`. Inside a step, it commits with that step instead. Throws once the handler
-   * has returned.
+   * user, or as the worker if there is none. In a SHARED table, that user's grants and policies
+   * apply. With `asUser: false` it runs as the worker. Inside a step, it commits with that step
+   * instead. Throws once the handler has returned.
    */
   write(sql: string, params?: Params, options: WriteOptions = {}): void {
     const { asUser, files } = checked(options, { asUser: AS_USER, files: FILES });

@@ -422,14 +422,13 @@ impl<'a> Permissions<'a> {
 
     /// Returns the reason why the user does not have a privilege, or `None` if they have it.
     fn obstacle(&self, table: &Table, privilege: Privilege) -> storage::Result<Option<String>> {
-        if self.target.is_some() && !table.kind.has_owner() {
-            if privilege != Privilege::Select {
-                let reason = "EXECUTE AS USER works only on USER and STREAM tables when it writes";
-                return Ok(Some(reason.to_owned()));
-            }
-            if let Some(obstacle) = self.of_effective_user()?.obstacle(table, privilege)? {
-                return Ok(Some(obstacle));
-            }
+        if self.target.is_some()
+            && !table.kind.has_owner()
+            && let Some(obstacle) = self.of_effective_user()?.obstacle(table, privilege)?
+        {
+            return Ok(Some(format!(
+                "{obstacle}, also for the user of EXECUTE AS USER"
+            )));
         }
         if table.is_temporary() {
             let is_own = self.is_own(&table.namespace);

@@ -7,7 +7,7 @@ use sql_syntax::names::QualifiedName;
 pub use sql_syntax::param::Param;
 use types::Result;
 use types::ids::WallTimeUs;
-use types::schema::{Namespace, Role, ScramVerifier};
+use types::schema::{Namespace, Role, ScramVerifier, Table};
 
 use crate::catalog::Found;
 use crate::locks::RowLocks;
@@ -102,6 +102,20 @@ impl<'a> Session<'a> {
             types: Some(types),
             ..Session::new("", Role::System, now)
         }
+    }
+
+    /// Returns the user who counts as the writer of the SHARED rows that the statement changes.
+    pub fn writer(&self) -> &'a str {
+        match self.is_acting {
+            true => self.effective_user,
+            false => self.user,
+        }
+    }
+
+    /// Returns true if only the policies for SELECT bind a write to this table. A worker may write
+    /// what its user cannot, but only among the rows which that user owns.
+    pub fn writes_as_worker(&self, table: &Table) -> bool {
+        self.role > Role::User && table.kind.has_owner()
     }
 
     /// Returns the namespaces in which unqualified names of existing objects are looked up, in

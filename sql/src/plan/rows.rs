@@ -128,7 +128,9 @@ impl<'a> RowWriter<'a> {
         match writer.owner {
             _ if privileges.is_empty() => {}
             Some(owner) if !writer.has_account => purging::refuse(context, owner)?,
-            None if sends_as_writer => purging::refuse(context, session.user)?,
+            None if sends_as_writer || session.is_acting => {
+                purging::refuse(context, session.writer())?;
+            }
             _ => {}
         }
         Ok(writer)

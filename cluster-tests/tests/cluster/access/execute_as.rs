@@ -1,6 +1,6 @@
 //! A worker can run its ordinary statements as a user.
 
-use cluster_tests::Cluster;
+use cluster_tests::{Cluster, User};
 use serde_json::json;
 use tokio_postgres::error::SqlState;
 
@@ -51,4 +51,74 @@ async fn statements_run_on_the_rows_of_the_user_and_count_them() {
     let hidden = as_user("WITH shared AS (SELECT 1) INSERT INTO shared VALUES (1)");
     let error = other.execute(&hidden, &[&"alice"]).await.unwrap_err();
     assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE));
+}
+
+/// Returns a cluster with `root` and a worker. All users read the tasks, and change their own.
+async fn tasks() -> (Cluster, User, User) {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    admin
+        .ok("
+        CREATE NAMESPACE app; CREATE USER ann; CREATE USER bob;
+        CREATE TABLE app.tasks (id INT PRIMARY KEY, who TEXT DEFAULT CURRENT_USER);
+        ALTER TABLE app.tasks ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY reads ON app.tasks FOR SELECT USING (true);
+        CREATE POLICY own ON app.tasks USING (who = current_user);
+        GRANT ALL ON app.tasks TO ann;
+        INSERT INTO app.tasks VALUES (0, 'bob')")
+        .await;
+    let worker = admin.create("worker", "service").await;
+    (cluster, admin, worker)
+}
+
+#[tokio::test]
+async fn a_write_to_a_shared_table_needs_the_rights_of_the_user_and_of_the_worker() {
+    let (_cluster, admin, worker) = tasks().await;
+    admin
+        .ok("
+        CREATE TOPIC app.added; ALTER TOPIC app.added ADD SOURCE app.tasks ON INSERT;
+        CREATE TABLE app.secrets (id INT) WITH (ACCESS_LEVEL = 'dba');
+        GRANT ALL ON app.secrets TO ann")
+        .await;
+    for sql in [
+        "INSERT INTO app.tasks VALUES (1) RETURNING *",
+        "UPDATE app.tasks SET who = 'ann' RETURNING *",
+        "SELECT * FROM app.tasks FOR UPDATE",
+    ] {
+        let rows = worker
+            .cells(&format!("EXECUTE AS USER 'ann' ({sql})"))
+            .await;
+        assert_eq!(rows, json!([[1, "ann"]]), "{sql}");
+    }
+    for (user, sql) in [
+        ("bob", "INSERT INTO app.tasks VALUES (2)"),
+        ("ann", "INSERT INTO app.tasks VALUES (2, 'bob')"),
+        ("ann", "UPDATE app.tasks SET who = 'bob'"),
+        (
+            "ann",
+            "INSERT INTO app.tasks VALUES (0) ON CONFLICT (id) DO UPDATE SET who = 'ann'",
+        ),
+        ("ann", "INSERT INTO app.secrets VALUES (1)"),
+    ] {
+        let sql = format!("EXECUTE AS USER '{user}' ({sql})");
+        worker.refused(&sql, 403, "PERMISSION_DENIED").await;
+    }
+    // The next worker acts as the writer, and must not get the rights of this one.
+    let added = json!({"topic_id": "app.added", "start": "Earliest"});
+    let reply = worker.consume(added).await;
+    assert_eq!(reply.body["messages"][0]["writer"], "ann", "{reply:?}");
+}
+
+#[tokio::test]
+async fn a_large_write_to_a_shared_table_obeys_the_policies_of_the_user() {
+    let (_cluster, admin, worker) = tasks().await;
+    for ids in ["1, 25000", "25001, 50001"] {
+        let sql = format!("INSERT INTO app.tasks SELECT n, 'ann' FROM generate_series({ids}) n");
+        admin.ok(&sql).await;
+    }
+    worker
+        .ok("EXECUTE AS USER 'ann' (DELETE FROM app.tasks)")
+        .await;
+    let left = admin.cells("SELECT * FROM app.tasks").await;
+    assert_eq!(left, json!([[0, "bob"]]));
 }

@@ -81,8 +81,6 @@ async fn a_worker_sees_what_its_user_sees_and_writes_what_the_user_cannot() {
     assert_eq!(worker.cells(&as_ann(join)).await, json!([["7"]]));
     let all = "SELECT body FROM desk.messages";
     assert_eq!(worker.cells(all).await, json!([["7"], ["secret"]]));
-    let post = "INSERT INTO desk.messages VALUES (1, 2, 'ann', 'hi')";
-    denied(&worker, &as_ann(post)).await;
     root.ok("REVOKE ALL ON desk.messages FROM PUBLIC").await;
     denied(&worker, &as_ann(all)).await;
     root.ok("CREATE VIEW desk.accounts AS SELECT rolname FROM pg_roles")

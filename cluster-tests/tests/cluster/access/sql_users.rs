@@ -73,7 +73,7 @@ async fn execute_as_user_needs_the_right_role() {
     let reply = own.root.sql(&shared).await;
     assert!(
         (400..500).contains(&reply.status),
-        "EXECUTE AS USER writes only USER and STREAM tables: {reply:?}"
+        "the user has no grant: {reply:?}"
     );
 }
 

@@ -93,9 +93,9 @@ class Job(Message):
     ) -> None:
         """Adds a statement, with its values and files as they are now, to the job's commit.
 
-        It runs as the one named, or as the message's user, or as the worker if there is none. To
-        write a SHARED table for a message that has a user, pass `as_user=False`. Inside a step, it
-        commits with that step.
+        It runs as the one named, or as the message's user, or as the worker if there is none. In a
+        SHARED table, that user's grants and policies apply. With `as_user=False` it runs as the
+        worker. Inside a step, it commits with that step.
         """
         self._job.write(sql, params, as_user=as_user, files=files)
 

@@ -165,7 +165,7 @@ impl Policies<'_> {
     pub(crate) fn for_query(&mut self, id: TableId) -> Result<Arc<RowFilter>> {
         let table = self.table(id)?.record;
         let mut parts = vec![self.selectable(&table)?];
-        if self.engine.locked.contains(&id) && self.session.role == Role::User {
+        if self.engine.locked.contains(&id) && !self.session.writes_as_worker(&table) {
             parts.push(self.filter(&table, &[Privilege::Update])?);
         }
         Ok(RowFilter::all(&table, parts))

@@ -1,4 +1,4 @@
-//! Plans EXECUTE AS USER, which runs a statement on the rows of another user.
+//! Plans EXECUTE AS USER, which runs a statement on the rows and with the rights of another user.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -145,6 +145,8 @@ impl Statement<'_> {
             Some("it is part of a WITH statement")
         } else if table.kind != TableKind::Shared {
             Some("it changes a USER or STREAM table")
+        } else if context.session.is_acting {
+            Some("it is part of EXECUTE AS USER")
         } else if may_count && ByteLimit::load(context.snapshot())?.is_some() {
             Some("a copy of the rows would count towards user_max_bytes")
         } else if table.row_security && context.session.role == Role::User {

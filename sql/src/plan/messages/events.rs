@@ -48,7 +48,7 @@ impl RowWriter<'_> {
         let mut event = self.event_of(&routes, op, (values, before), key)?;
         if !self.prepared.table.kind.has_owner() {
             // The server's own session has no name.
-            event.writer = self.context.session.user.to_owned();
+            event.writer = self.context.session.writer().to_owned();
         }
         Ok(Some(event))
     }

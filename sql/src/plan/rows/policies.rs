@@ -10,7 +10,7 @@ use sql_catalog::unexpected::{Reason, Unexpected};
 use sql_query::{Clause, Ground, RowFilter, Rule};
 use storage::Snapshot;
 use types::grant::Privilege;
-use types::schema::{Role, Table};
+use types::schema::Table;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -56,8 +56,7 @@ impl WriteRules {
         };
         let read: Arc<dyn Snapshot> = Arc::new(Unexpected(Reason::Rights, read));
         let mut policies = context.planner.engine.policies(&read, &context.session);
-        // A worker in EXECUTE AS USER sees the user's rows, and may write what the user cannot.
-        let is_worker = context.session.role > Role::User;
+        let is_worker = context.session.writes_as_worker(table);
         let (found, reads): (&[Privilege], bool) = match usage {
             Usage::Statement(Insert, false) => (&[], false),
             Usage::Statement(Update, true) if !is_worker => (&[Select, Update], true),

@@ -164,7 +164,7 @@ fn no_user_can_act_above_their_role() {
             "root",
             "EXECUTE AS USER 'alice' (INSERT INTO messages (author, msg) SELECT 'a', id FROM secret)",
         ),
-        ("root", "EXECUTE AS USER 'root' (DELETE FROM public)"),
+        ("root", "EXECUTE AS USER 'alice' (DELETE FROM public)"),
     ] {
         let error = database.refused(who, statement);
         assert_eq!(

@@ -43,6 +43,10 @@ CREATE POLICY posts ON chat.posts FOR INSERT WITH CHECK (
 );
 GRANT SELECT, INSERT ON chat.posts TO ROLE user;
 
+-- Anybody can take the name of a deleted room, and must not inherit its members and posts.
+ALTER TABLE chat.members ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE CASCADE;
+ALTER TABLE chat.posts ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE CASCADE;
+
 -- The parts of the answers that are being written. Only the worker writes them.
 -- They stay in memory. As in schema.sql, these five statements also replace an earlier table.
 DROP TABLE IF EXISTS chat.post_tokens;

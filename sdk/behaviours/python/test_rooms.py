@@ -12,6 +12,7 @@ READ = "SELECT room FROM posts ORDER BY room"
 def rooms(root, alice, ns):
     """Adds the rooms of the example, a question of alice in `a`, and a post that she cannot see."""
     root.sql(re.sub(r"\bchat\b", ns, (ROOT / "examples/chat/rooms.sql").read_text()))
+    root.sql("INSERT INTO rooms VALUES ('a', 'bob'), ('b', 'bob')")
     root.sql("INSERT INTO members VALUES ('alice', 'a'), ('bob', 'b')")
     root.sql(POST, ["b", "p", "bob", "secret"])
     alice.sql(POST, ["a", "q", "alice", "@agent"])

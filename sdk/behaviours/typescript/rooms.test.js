@@ -14,6 +14,7 @@ const READ = "SELECT room FROM posts ORDER BY room";
 async function setUpRooms() {
   const { root, alice, ns } = await setUp();
   await root.sql(ROOMS.replace(/\bchat\b/g, ns));
+  await root.sql("INSERT INTO rooms VALUES ('a', 'bob'), ('b', 'bob')");
   await root.sql("INSERT INTO members VALUES ($1, 'a'), ('bob', 'b')", [ns]);
   await root.sql(POST, ["b", "p", "bob", "secret"]);
   await alice.sql(POST, ["a", "q", ns, "@agent"]);

@@ -182,6 +182,26 @@ async fn the_example_bounds_questions_and_not_answers() {
     root.ok(&insert("agent", 200_000, 400_000)).await;
 }
 
+#[tokio::test]
+async fn the_next_owner_of_an_erased_room_inherits_nothing() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    for sql in &EXAMPLE[..2] {
+        root.ok(sql).await;
+    }
+    let create = "INSERT INTO chat.rooms VALUES ('plans', current_user);
+                  INSERT INTO chat.members VALUES (current_user, 'plans')";
+    root.create_with_key("ann", "user").await.ok(create).await;
+    root.ok("INSERT INTO chat.members VALUES ('bob', 'plans');
+         INSERT INTO chat.posts (room, author, body) VALUES ('plans', 'bob', 'secret');
+         DELETE FROM chat.rooms WHERE owner = 'ann'")
+        .await;
+    let eve = root.create_with_key("eve", "user").await;
+    eve.ok(create).await;
+    let left = "SELECT who FROM chat.members UNION ALL SELECT body FROM chat.posts";
+    assert_eq!(eve.cells(left).await, json!([["eve"]]));
+}
+
 /// Returns the niceness of each thread for slow work whose priority was lowered.
 fn lowered_threads(pid: u32) -> Vec<i32> {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();

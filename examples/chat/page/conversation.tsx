@@ -46,19 +46,22 @@ export function Conversation({ db, chatId, rows }: Props): ReactNode {
   }
 
   /** Returns the answer at a position, which is empty if that has a question. */
-  function answer(at: number, { id, role, parts }: UIMessage): ReactNode {
+  function answer(at: number, { id, role, parts, metadata }: UIMessage): ReactNode {
     const isLast = at === messages.length - 1;
     const row = stored.get(id);
     // After a redrive, `useChat` still has the error that a whole answer has replaced.
     const isWhole = row?.reply_to && !row.ui_message?.unfinished;
     // No worker runs for a job that is stopped while it waits, so only its question says so.
     const isCut = row?.ui_message?.unfinished && stored.get(row.reply_to ?? "")?.stopped;
+    // The error of a job that was killed is in no row.
+    const known = (metadata as { error?: string | null } | undefined)?.error;
+    const failure = known ?? (isLast ? chat.error?.message : undefined);
     return (
       <Answer
         parts={role === "user" ? [] : parts}
         isBusy={isLast && isBusy}
         isStopped={Boolean(row?.stopped || isCut)}
-        error={row?.error ?? (isLast && !isWhole ? chat.error?.message : undefined)}
+        error={row?.error ?? (isWhole ? undefined : failure)}
         onRespond={(id, approved) => void chat.addToolApprovalResponse({ id, approved })}
       />
     );

@@ -12,7 +12,7 @@ const HISTORY = `
   WHERE room = $1 AND (at, id) <= ((SELECT at FROM chat.posts WHERE id = $2), $2)
   ORDER BY at DESC, id DESC LIMIT 20`;
 
-// As in a private chat, a question has one answer, which can replace an apology. It takes the time
+// A question has one answer, which can replace an apology. It takes the time
 // of its question, so that later questions have it in their history.
 const REPLY = `
   INSERT INTO chat.posts AS stored (room, at, id, reply_to, body, error)

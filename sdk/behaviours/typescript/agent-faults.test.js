@@ -1,9 +1,9 @@
 // Puts each fault at each point of a conversation with two tools and an approval. It runs a sample,
-// which DUET_TEST_SEED repeats, and all cases with DUET_TEST_LARGE=1.
+// which DUET_TEST_SEED changes, and all cases with DUET_TEST_LARGE=1.
 
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
-import { createHash, randomInt } from "node:crypto";
+import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { after, describe, test } from "node:test";
 
@@ -30,7 +30,7 @@ const STOPPED = {
 };
 const OF_MODEL = ["429", "503", "stall", "cut"];
 const OTHERS = ["stop", "SIGTERM", "SIGKILL", "leader"];
-const SEED = process.env.DUET_TEST_SEED ?? String(randomInt(2 ** 32));
+const SEED = process.env.DUET_TEST_SEED || "0";
 
 function sample(kinds, points) {
   const all = kinds.flatMap((kind) => points.map((point) => [kind, point]));

@@ -68,7 +68,7 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       await job.step("reserve", () => job.write(ADD, [`reserved ${at.getUTCFullYear()}`]));
       // This failure must not change the name of any wait outside of this call.
       await job.step("optional", assert.fail).catch(String);
-      job.write(ADD, [await job.waitFor("seat")]);
+      job.write(ADD, [await Promise.race([job.sleep(600), job.waitFor("seat")])]);
       return (await job.query("SELECT 1::bigint AS n")).rows;
     }
     const inputSchema = z.object({ at: z.string().transform((text) => new Date(text)) });

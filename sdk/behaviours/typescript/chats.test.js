@@ -68,7 +68,7 @@ async function exampleWorker(t, ns, model) {
   const options = { bundle: true, format: "esm", platform: "node", write: false, banner: { js } };
   const [{ text }] = (await build({ ...options, entryPoints })).outputFiles;
   const program = join(temporaryDirectory(t), "worker.mjs");
-  writeFileSync(program, text.replace(/\bchat\.(?=messages|tokens|questions|dead)/g, `${ns}.`));
+  writeFileSync(program, text.replace(/\bchat\.(?=messages|tokens|questions)/g, `${ns}.`));
   const env = { ...process.env, OPENAI_BASE_URL: `http://127.0.0.1:${server.address().port}` };
   const child = spawn(process.execPath, [program], { env, stdio: "ignore" });
   t.after(() => [child.kill("SIGKILL"), server.close().closeAllConnections()]);
@@ -245,17 +245,17 @@ test("a_dead_letter_ends_the_chat", async (t) => {
     yield "yes";
   });
   assert.throws(() => new DuetChatTransport(alice, TABLES, { timeoutSeconds: 0 }), TypeError);
-  const { chat, transport } = await load(alice, { timeoutSeconds: 0.3 });
+  const { chat, transport } = await load(alice);
   await chat.sendMessage({ text: "one" });
   assert.equal(chat.status, "error");
-  assert.match(chat.error.message, /no worker has answered for 0.3 s/);
+  assert.equal(chat.error.message, "the agent has failed");
 
   // The chat can still get an answer that comes later.
   await until(async () => (await root.sql(`CONSUME FROM ${ns}.dead FROM EARLIEST`)).rowCount);
   isBroken = false;
   await root.sql(`REDRIVE ${ns}.dead`);
-  await until(async () => (await transport.history("c")).length === 2);
-  await until(async () => (await chat.resumeStream(), chat.status === "ready"));
+  await until(async () => texts({ messages: await transport.history("c") })[1] === "yes");
+  await chat.resumeStream();
   assert.deepEqual(texts(chat), ["one", "yes"]);
 });
 
@@ -298,24 +298,8 @@ test("a_redriven_question_has_one_answer", async (t) => {
   await until(async () => (await answers()).some(({ body }) => body === "yes"));
   assert.deepEqual(await answers(), [{ body: "yes", error: null }]);
 
-  // The apology comes after the answer. The worker takes any such message for a dead letter.
-  const [{ id }] = await transport.history("c");
-  const publish = `PUBLISH INTO ${ns}.dead (payload) VALUES ($1)`;
-  await root.sql(publish, [JSON.stringify({ id })], { asUser: ns });
-  const idle = `SELECT 1 FROM system.consumer_groups
-                WHERE topic_id = $1 AND group_id = 'apologies' AND (lag > 0 OR in_flight > 0)`;
-  await until(async () => (await root.sql(idle, [`${ns}.dead`])).rowCount === 0);
-  assert.deepEqual(await answers(), [{ body: "yes", error: null }]);
-
-  // It ends an answer that a killed worker has left unfinished.
-  const update = (set) =>
-    root.sql(`UPDATE messages SET ${set} WHERE author = 'agent'`, [], { asUser: ns });
-  await update(`ui_message = '{"parts": [], "unfinished": 1}'`);
-  await root.sql(publish, [JSON.stringify({ id })], { asUser: ns });
-  await until(async () => (await answers())[0].error === "no worker has answered");
-  await update("ui_message = NULL, error = NULL");
-
   // Another worker may add a row with its apology, which must not hide the answer.
+  const [{ id }] = await transport.history("c");
   await root.sql(REPLY, ["z", id, "", "late"], { asUser: ns });
   assert.deepEqual(texts((await load(alice)).chat), ["one", "yes"]);
 });
@@ -359,6 +343,9 @@ test("the_body_of_a_request_reaches_the_worker", async (t) => {
   await chat.regenerate();
   await chat.sendMessage({ text: "b" });
   assert.deepEqual(texts(chat), ["a", "dry", "b", "none"]);
+  await chat.regenerate({ body: { tone: "é".repeat(2 ** 15) } });
+  assert.match(chat.error.message, /65547 bytes, more than 65536/);
+  assert.equal((await load(alice)).chat.messages.length, 4);
 });
 
 test("an_unknown_outcome_is_not_shown_as_denied", async (t) => {

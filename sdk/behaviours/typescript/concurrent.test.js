@@ -134,6 +134,24 @@ describe("concurrent steps", { concurrency: 3, timeout: 90_000 }, () => {
     assert.deepEqual(results, ["Hello", "Hello", [], { it: { it: {} } }, {}, {}, {}, {}]);
   });
 
+  test("a_step_stores_the_values_of_getters (as far as its job has room)", async () => {
+    const { root } = await asked("a");
+    class Page {
+      content = "a".repeat(400_000);
+      get text() {
+        return this.content;
+      }
+      get words() {
+        return [1];
+      }
+    }
+    const pages = [];
+    const errors = await drain(root, async (job) => {
+      while (pages.length < 19) pages.push(await job.step("page", () => new Page()));
+    });
+    assert.deepEqual([errors, pages[0].text.length, pages[18].words], [[], 400_000, [1]]);
+  });
+
   test("a_job_has_its_offset_and_time", async () => {
     const { root, ns } = await asked("a", "a");
     const seen = [];

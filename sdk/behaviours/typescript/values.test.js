@@ -85,7 +85,7 @@ describe("values", { concurrency: 3 }, () => {
   });
 
   test("an_error_has_its_reason", async (t) => {
-    for (const reason of ["USER_BYTES_EXCEEDED", undefined]) {
+    for (const reason of ["USER_MAX_BYTES", undefined]) {
       const fields = { code: "LIMIT_EXCEEDED", reason, retryable: false, maybe_applied: false };
       const flat = JSON.stringify({ error: "full", ...fields });
       const nested = JSON.stringify({ error: { message: "full", ...fields } });

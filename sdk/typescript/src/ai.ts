@@ -9,6 +9,7 @@ import { Activity, mirror, type Snapshot, type WatchOptions } from "./chat/mirro
 import { writeAnswer, type AnswerSource } from "./chat/stream.js";
 import {
   ChatTable,
+  isDerived,
   isFinal,
   isGrowing,
   isQuestion,
@@ -107,8 +108,8 @@ export class DuetChatTransport implements Transport {
   readonly #activities = new Map<string, Activity>();
 
   /**
-   * An answer fails after `timeoutSeconds` without a new token. That ends the chat of a question
-   * which has become a dead letter. Without the option, a chat waits until a row answers it.
+   * An answer fails if no worker takes its job for `timeoutSeconds`, or, where the user cannot see
+   * jobs, after that time without a new token. Without the option, a chat waits for a worker.
    */
   constructor(
     private readonly client: Client,
@@ -199,7 +200,8 @@ export class DuetChatTransport implements Transport {
       return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
     const question = questions.findLast(isQuestion)?.id;
-    if (question !== undefined && !isFinal(answers.get(question))) {
+    const answer = answers.get(question ?? "");
+    if (question !== undefined && (!isFinal(answer) || isDerived(answer))) {
       this.#unfinished.set(chatId, { question, messages });
     } else if (this.#unfinished.get(chatId)?.question !== question) {
       this.#unfinished.delete(chatId);
@@ -312,6 +314,7 @@ export class DuetChatTransport implements Transport {
       responses,
       shown,
       follow: (report) => watch.follow(question, opened !== undefined, report),
+      look: () => watch.look(question),
       tokens: this.client.live<TokenRow>(this.tables.tokens, { where: { question } }),
       timeoutSeconds: this.#timeoutSeconds,
       // A failure here must not cost this answer, and the next question tries again.
@@ -341,10 +344,13 @@ export class DuetChatTransport implements Transport {
       start(output) {
         void activity
           .track(writeAnswer(output, source, ended.signal))
-          .then(finish, (error: unknown) => {
-            if (error instanceof QuestionDeleted) finish(true);
-            output.error(error);
-          })
+          .then(
+            (answer) => isDerived(answer) || finish(isFinal(answer)),
+            (error: unknown) => {
+              if (error instanceof QuestionDeleted) finish(true);
+              output.error(error);
+            },
+          )
           .finally(() => watch.close());
       },
       cancel: disconnect,

@@ -73,6 +73,17 @@ export interface SignalOptions {
   user?: string;
 }
 
+/** A job that is unfinished or has failed. */
+export interface JobStatus {
+  group: string;
+  partition: number;
+  offset: number;
+  /** A job is also `queued` between attempts. It has `failed` once its group has given it up. */
+  state: "queued" | "running" | "waiting" | "failed";
+  /** The primary key of the message's row, as plain JSON, if the caller can see such a row. */
+  rowKey: Row | null;
+}
+
 /** A message key. A number stands for its text. */
 type Key = string | number | bigint;
 
@@ -245,28 +256,40 @@ export class Client {
   ): Promise<number> {
     if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
     const params = [name, strictJson(value, `the value of the signal "${name}"`)];
-    return this.#notify("SIGNAL", topic, key, options, " NAME $2 VALUE $3", params);
+    const [row] = await this.#forKey("SIGNAL", topic, key, options, " NAME $2 VALUE $3", params);
+    return Number(row?.messages);
   }
 
   /** Ends the unfinished messages of a key, and tells their running jobs. Returns their number. */
-  cancel(topic: string, key: Key, options: SignalOptions = {}): Promise<number> {
-    return this.#notify("CANCEL", topic, key, options);
+  async cancel(topic: string, key: Key, options: SignalOptions = {}): Promise<number> {
+    return Number((await this.#forKey("CANCEL", topic, key, options))[0]?.messages);
   }
 
-  async #notify(
+  /** Returns the unfinished and the failed jobs of a key, among those that a signal can reach. */
+  async jobs(topic: string, key: Key, options: SignalOptions = {}): Promise<JobStatus[]> {
+    return (await this.#forKey("SHOW JOBS", topic, key, options)).map((row) => ({
+      group: row.group as string,
+      partition: Number(row.partition_id),
+      offset: Number(row.offset),
+      state: row.state as JobStatus["state"],
+      rowKey: row.row_key as Row | null,
+    }));
+  }
+
+  async #forKey(
     verb: string,
     topic: string,
     key: Key,
     options: SignalOptions,
     rest = "",
     further: Params = [],
-  ): Promise<number> {
+  ): Promise<Row[]> {
     const { user } = checked(options, { user: USER });
     if (!KEY.test(KEY.convert?.(key))) throw new TypeError("the key must be a string or a number");
     const params = [String(key), ...further];
     if (user !== undefined) rest += ` FOR USER $${params.push(user)}`;
     const sql = `${verb} ${qualified(this.#api.name(topic))} KEY $1${rest}`;
-    return Number((await this.sql(sql, params)).rows[0]?.messages);
+    return (await this.sql(sql, params)).rows;
   }
 
   /** Returns the routes for one call of the program, whose requests all have the same user. */

@@ -20,7 +20,7 @@ export class DuetError extends Error {
   override name = "DuetError";
   /** One of the codes in docs/errors.md. */
   readonly code: string;
-  /** Tells the cases of one code apart, such as "USER_BYTES_EXCEEDED", if the node has sent it. */
+  /** Tells the cases of one code apart, such as "USER_MAX_BYTES", if the node has sent it. */
   readonly reason?: string;
   /** True if the same request may succeed later. */
   readonly retryable: boolean;

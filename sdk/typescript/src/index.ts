@@ -4,6 +4,7 @@ export { currentAnswer, currentMessage, type TokenRow } from "./answers.js";
 export {
   Client,
   type ClientOptions,
+  type JobStatus,
   type RequestOptions,
   type SignalOptions,
   type SqlOptions,

@@ -1,5 +1,6 @@
 // What a handler gets: one message, and the means to answer it.
 
+import type { Demand } from "./demand.js";
 import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
 import {
@@ -14,7 +15,6 @@ import {
   USER,
 } from "./options.js";
 import type { ChatMessage } from "./parts.js";
-import { awaitable } from "./rejections.js";
 import type { Sender } from "./sender.js";
 import { readUntil, type Source } from "./source.js";
 import { statement, type Params, type Result } from "./sql.js";
@@ -174,7 +174,7 @@ export class Job<R = Row> {
    * name is numbered.
    */
   step<T>(name: string, work: () => T, ...none: never[]): Promise<Awaited<T>> {
-    return awaitable(async (): Promise<Awaited<T>> => {
+    return this.#steps.watched(async (): Promise<Awaited<T>> => {
       checkNoOptions(none);
       if (typeof name !== "string") throw new TypeError("the name of a step must be a string");
       if (typeof work !== "function")
@@ -189,26 +189,22 @@ export class Job<R = Row> {
    * which this throws `WaitTimeout`.
    */
   waitFor<T = unknown>(name: string, options: WaitOptions = {}): Promise<T> {
-    return awaitable(async () => {
-      return (await this.waitForSignal<T>(name, options)).value;
-    });
+    return this.#steps.watched(
+      async (demand) => (await this.#wait<T>(name, options, demand)).value,
+    );
   }
 
   /** Works like `waitFor`, and also returns the sender. */
   waitForSignal<T = unknown>(name: string, options: WaitOptions = {}): Promise<Signal<T>> {
-    return awaitable(async () => {
-      const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
-      if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
-      return (await this.#steps.waitFor(name, timeoutSeconds)) as Signal<T>;
-    });
+    return this.#steps.watched((demand) => this.#wait<T>(name, options, demand));
   }
 
   /** Ends the handler as `waitFor` does. It runs again after this time, at most 366 days. */
   sleep(seconds: number, ...none: never[]): Promise<void> {
-    return awaitable(async () => {
+    return this.#steps.watched(async (demand) => {
       checkNoOptions(none);
       if (!Number.isFinite(seconds)) throw new TypeError("the seconds must be a finite number");
-      await this.#steps.sleep(seconds);
+      await this.#steps.sleep(seconds, demand);
     });
   }
 
@@ -226,7 +222,8 @@ export class Job<R = Row> {
       throw new TypeError("use job.write, so that the write commits with the acknowledgement");
     }
     const api = this.#lease.api.traced();
-    return api.result((await api.sql(statement(sql, params, this.#userFor(asUser)))).at(-1));
+    const reading = api.sql(statement(sql, params, this.#userFor(asUser)));
+    return api.result((await this.#steps.during(reading)).at(-1));
   }
 
   /** Returns the content of a file of the message's user, by default in its table. */
@@ -234,7 +231,7 @@ export class Job<R = Row> {
     checkNoOptions(none);
     if (!table) throw new TypeError("the message has no table; pass the table of the file");
     if (typeof table !== "string") throw new TypeError("the table must be a string");
-    return this.#lease.api.traced().download(table, file, this.user);
+    return this.#steps.during(this.#lease.api.traced().download(table, file, this.user));
   }
 
   /**
@@ -274,7 +271,13 @@ export class Job<R = Row> {
     const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };
     const traceparent = activeTraceparent() ?? this.#lease.span.traceparent;
     const answer = new Answer(this.#lease, this.#sender, { ...target, traceparent });
-    return answer.stream(readUntil(tokens, this.signal), options);
+    return this.#steps.during(answer.stream(readUntil(tokens, this.signal), options));
+  }
+
+  async #wait<T>(name: string, options: WaitOptions, demand: Demand): Promise<Signal<T>> {
+    const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
+    if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
+    return (await this.#steps.waitFor(name, timeoutSeconds, demand)) as Signal<T>;
   }
 
   #userFor(asUser: boolean | string = true): string | undefined {

@@ -50,6 +50,13 @@ export interface Step {
   sender: string | null;
 }
 
+/** A wait for a signal, or without one a sleep. */
+export interface Wait {
+  name: string;
+  signal?: string;
+  timeoutMs?: number;
+}
+
 interface GroupOptions {
   backoff_ms: number;
   dead_letter: unknown;
@@ -59,6 +66,12 @@ interface GroupOptions {
 const BACKOFF_MAX_SECONDS = 300;
 /** The longest delay that a node accepts in a nack. */
 const DELAY_MAX_SECONDS = 12 * 3600;
+
+/** Returns true if the node cannot parse a statement, or another member cannot apply it. */
+function needsUpgrade(error: unknown): boolean {
+  if (!(error instanceof DuetError)) return false;
+  return error.sqlstate === "42601" || error.reason === "UPGRADE_PENDING";
+}
 
 /** A worker's claim to a message. Its requests outlast outages: only the cluster ends a lease. */
 export class Lease {
@@ -196,22 +209,26 @@ export class Lease {
     return this.#records(this.api, this.#own("SHOW STEPS"));
   }
 
-  /** Returns the record of a wait that is over. Otherwise it cancels the work, and throws. */
-  async wait(name: string, signal?: string, timeoutMs?: number): Promise<Step> {
-    const given = Object.entries({ signal, timeout_ms: timeoutMs }).filter(([, v]) => v != null);
-    const options = given.map(([option], at) => `${option} = $${at + 3}`).join(", ");
-    const params = [name, ...given.map(([, value]) => value)];
-    const wait = this.#own("WAIT", ` NAME $2 WITH (${options})`, params);
+  /** Returns the record of the wait that was over first. If none is, it ends the run and throws. */
+  async wait(waits: Wait[]): Promise<Step> {
+    const params: unknown[] = [];
+    const bind = (value: unknown): string => `$${params.push(value) + 1}`;
+    const clauses = waits.map(({ name, signal, timeoutMs }) => {
+      const given = Object.entries({ signal, timeout_ms: timeoutMs }).filter(([, v]) => v != null);
+      return ` NAME ${bind(name)} WITH (${given.map(([k, v]) => `${k} = ${bind(v)}`).join(", ")})`;
+    });
+    const wait = this.#own("WAIT", clauses.join(), params);
     let failures = 0;
     try {
       const api = this.#committing.with({ onFailure: () => (failures += 1) });
       const [step] = (await this.#records(api, wait)) as [Step];
       if (step.state !== "waiting") return step;
     } catch (error) {
+      if (waits.length > 1 && needsUpgrade(error)) return this.wait(waits.slice(0, 1));
       // If the request was repeated, an attempt without a response may have let the message go.
       if (!(error instanceof LeaseLost && failures > 1)) throw error;
     }
-    const message = `the job waits at "${name}", and its handler runs again afterwards`;
+    const message = `the job waits at "${waits[0]?.name}", and its handler runs again afterwards`;
     const reason = new LeaseLost(message, "LEASE_LOST");
     this.isWaiting = true;
     this.cancel(reason);

@@ -4,6 +4,8 @@ import { nextTask } from "./waiting.js";
 
 /** Stores records one at a time, and returns them one at a time in their stored order. */
 export class Order {
+  /** The number of calls that have returned. */
+  round = 0;
   /** The calls that can return, with the positions of their records. */
   readonly #ready: { position: number; resume: () => void }[] = [];
   #storing: Promise<unknown> = Promise.resolve();

@@ -10,6 +10,8 @@ export interface ChatMessage {
   unfinished?: number;
   /** In a stored question, the `body` of the request of `useChat`. */
   body?: unknown;
+  /** In a stopped question, true if its job was still waiting for an approval. */
+  unapproved?: boolean;
 }
 
 /** A part of a message, or a chunk. */
@@ -101,7 +103,7 @@ export function failed(part: Part, errorText = NO_RESULT): Part {
 }
 
 /** Fails a call that is being written or run. Returns other parts unchanged. */
-export function withoutResult(part: Part): Part {
+function withoutResult(part: Part): Part {
   return part.state === "input-streaming" || isRunning(part) ? failed(part) : part;
 }
 
@@ -121,6 +123,19 @@ export function ended(message: ChatMessage): ChatMessage {
 /** Works like `ended`, and also fails the calls whose tools have not returned. */
 export function interrupted(message: ChatMessage): ChatMessage {
   return ended({ ...message, parts: message.parts.map(withoutResult) });
+}
+
+/**
+ * Ends a stored message whose job is over. A request for approval counts as denied only if its tool
+ * is known not to have run. A job that marks its answer as `unfinished` stores each approval first.
+ */
+export function abandoned(
+  message: ChatMessage,
+  isUnapproved = Boolean(message.unfinished),
+): ChatMessage {
+  const isUnknown = ({ state }: Part): boolean => state === "approval-requested" && !isUnapproved;
+  const parts = message.parts.map((part) => (isUnknown(part) ? failed(part) : part));
+  return interrupted({ ...message, parts });
 }
 
 /** Gives the same message as `readUIMessageStream`, but leaves an unfinished input unparsed. */

@@ -39,18 +39,6 @@ function onRejection(reason: unknown): void {
   if (!/--unhandled-rejections[= ](warn|none|strict)/.test(flags)) throw reason;
 }
 
-function isExpected(reason: unknown): boolean {
+export function isExpected(reason: unknown): boolean {
   return expected.has(reason as object) || isA(reason, WaitTimeout);
-}
-
-/**
- * Returns a promise that can be awaited after an expected rejection. Other errors stay unhandled,
- * so that a forgotten `await` does not lose the writes of a step silently.
- */
-export function awaitable<T>(start: () => Promise<T>): Promise<T> {
-  const promise: Promise<T> = start().catch((error: unknown) => {
-    if (isExpected(error)) promise.catch(() => undefined);
-    throw error;
-  });
-  return promise;
 }

@@ -1,13 +1,16 @@
 // The steps and waits of one run of a handler.
 
+import { Demand, Watched } from "./demand.js";
 import { DuetError, LeaseLost, RetryLater, WaitTimeout } from "./errors.js";
-import type { Lease, Step } from "./lease.js";
+import type { Lease, Step, Wait } from "./lease.js";
 import { Order } from "./order.js";
 import { asyncStorage, type AsyncStorage } from "./platform.js";
 import { expectRejection } from "./rejections.js";
-import { resultJson } from "./results.js";
+import { byteLength, resultJson } from "./results.js";
 import type { WorkSpan } from "./spans.js";
+import { strictJson } from "./values.js";
 import { after, nextTask, onAbort } from "./waiting.js";
+import { Waits } from "./waits.js";
 import { Writes } from "./writes.js";
 
 /** What `db.signal` has sent. */
@@ -30,16 +33,15 @@ interface Call {
 class Scope {
   /** The steps that have failed and have not succeeded since, the latest last. */
   readonly failed = new Set<string>();
-  /** The calls that have not returned, except the waits that have not been sent yet. */
-  readonly pending = new Set<Promise<unknown>>();
   /** The steps whose functions run or commit. */
   readonly running = new Set<Promise<unknown>>();
-  /** Settles when the new wait that has been sent last returns. */
-  waiting: Promise<unknown> | undefined;
   /** Without a storage, settles when all steps that have been called have returned. */
   earlierSteps: Promise<unknown> | undefined;
 
-  constructor(readonly prefix = "") {}
+  constructor(
+    readonly prefix: string,
+    readonly waits: Waits,
+  ) {}
 }
 
 /** The time that running steps have after their handler has failed. Then they are aborted. */
@@ -58,8 +60,11 @@ export class Steps {
   #onlyCall: Call | undefined;
   #runningCalls = 0;
   readonly #names = new Set<string>();
-  readonly #root = new Scope();
   readonly #order = new Order();
+  readonly #root = this.#newScope();
+  #hasFinishedWait = false;
+  /** The size of the results of all runs, once this one has needed it. */
+  #resultBytes: number | undefined;
   /** Set once the handler has failed, after which no step or wait begins. */
   #refusal: Error | undefined;
   #stored: Promise<Step[]> | undefined;
@@ -80,6 +85,17 @@ export class Steps {
       await this.#finishRunning(this.#root);
       throw error;
     }
+  }
+
+  /** Returns the promise of a step or a wait for the handler. `demand` gets its uses. */
+  watched<T>(start: (demand: Demand) => Promise<T>): Promise<T> {
+    const demand = new Demand(this.#order);
+    return new Watched(start(demand), demand);
+  }
+
+  /** Notes a query or a stream, which a wait that may have lost a race must not interrupt. */
+  during<T>(work: Promise<T>): Promise<T> {
+    return (this.#call?.scope ?? this.#root).waits.during(work);
   }
 
   /** Returns the writes of the step from whose function it is called, if there is one. */
@@ -104,8 +120,8 @@ export class Steps {
   async step(base: string, work: () => unknown, nests = false): Promise<unknown> {
     const scope = this.#scopeFor(base);
     const earlier = this.#storage ? undefined : scope.earlierSteps;
-    const step = this.#once(scope, scope.prefix + base, "step", async (name) => {
-      await scope.waiting;
+    const step = this.#once(scope, scope.prefix + base, undefined, async (name) => {
+      await scope.waits.sending;
       // The handler reacts to their results first, or its calls would count as inside this step.
       await earlier?.then(nextTask);
       if (this.lease.stopsBetweenSteps && this.lease.isWorkerStopping()) {
@@ -114,8 +130,9 @@ export class Steps {
         if (!this.lease.isCancelled) this.lease.cancel(new RetryLater(0));
       }
       this.#checkNew();
-      const inner = nests ? new Scope(`${name}/`) : undefined;
-      const running = this.#run({ steps: this, name, writes: new Writes(), scope: inner }, work);
+      const call: Call = { steps: this, name, writes: new Writes() };
+      if (nests) call.scope = this.#newScope(call);
+      const running = this.#run(call, work);
       scope.running.add(running);
       return running.finally(() => scope.running.delete(running));
     });
@@ -123,14 +140,14 @@ export class Steps {
     return (await step).result;
   }
 
-  async waitFor(signal: string, seconds: number): Promise<Signal> {
-    const step = await this.#wait(`wait:${signal}`, signal, seconds);
+  async waitFor(signal: string, seconds: number, demand: Demand): Promise<Signal> {
+    const step = await this.#wait(`wait:${signal}`, signal, seconds, demand);
     if (step.state !== "timed_out") return { value: step.result, sender: step.sender ?? "" };
     throw new WaitTimeout(`the signal "${signal}" has not arrived in time`);
   }
 
-  async sleep(seconds: number): Promise<void> {
-    await this.#wait("sleep", undefined, seconds);
+  async sleep(seconds: number, demand: Demand): Promise<void> {
+    await this.#wait("sleep", undefined, seconds, demand);
   }
 
   get #call(): Call | undefined {
@@ -138,72 +155,80 @@ export class Steps {
     return call instanceof Steps || call?.steps !== this ? undefined : call;
   }
 
-  #wait(name: string, signal: string | undefined, seconds: number): Promise<Step> {
+  #wait(name: string, signal: string | undefined, seconds: number, demand: Demand): Promise<Step> {
     // A handler that computes the time until a date gets a negative one in its next run.
-    const ms = seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000);
+    const timeoutMs = seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000);
     const scope = this.#scopeFor(name);
     // A run in which the failed step succeeds may skip this wait.
     const failed = [...scope.failed].at(-1);
     const base = failed === undefined ? scope.prefix + name : `${failed}/${name}`;
-    return this.#once(scope, base, "wait", async (free, returned, hasBegun) => {
-      // A wait that has begun is the reason for this run, and is stored before all new steps.
-      if (!hasBegun) {
-        // A new one can end the run, so everything that can go on without it comes first.
-        scope.pending.delete(returned);
-        do await Promise.allSettled(scope.pending).then(nextTask);
-        while (scope.pending.size > 0);
-        scope.pending.add((scope.waiting = returned));
-        this.#checkNew();
-        await this.#endSkippedWait();
-      }
-      return this.#order.store(() => this.lease.wait(free, signal, ms));
-    });
+    const add = (free: string): Promise<Step> =>
+      scope.waits.add({ name: free, signal, timeoutMs }, demand);
+    return this.#once(scope, base, demand, add);
   }
 
-  /** Lets a wait that this run has skipped use up its signal, which a later one would get. */
-  async #endSkippedWait(): Promise<void> {
-    for (const { name, state } of await this.stored()) {
-      // A stored wait keeps its signal and its deadline, whatever the options are.
-      if (state === "waiting" && !this.#names.has(name)) await this.lease.wait(name, undefined, 0);
+  #newScope(call?: Call): Scope {
+    const waits = new Waits(this.#order, (listed) => this.#send(listed, call));
+    return new Scope(call ? `${call.name}/` : "", waits);
+  }
+
+  async #send(waits: Wait[], call?: Call): Promise<Step> {
+    // A wait that has woken the job uses up its signal even if this run skips it. Otherwise a later
+    // one would get that. A stored wait keeps its signal and deadline, whatever the options are.
+    const skipped = (this.#hasFinishedWait ? [] : lastWaits(await this.stored()))
+      .filter(({ name }) => !this.#names.has(name))
+      .map(({ name }) => ({ name, timeoutMs: 0 }));
+    this.#checkNew();
+    if (call?.writes.isClosed) {
+      throw new LeaseLost(`the step "${call.name}" has returned before its wait`, "LEASE_LOST");
     }
+    const step = await this.#order.store(() => this.lease.wait([...skipped, ...waits]));
+    this.#hasFinishedWait = true;
+    return step;
   }
 
-  /** Takes the first free name, and returns its finished record, which `make` stores if needed. */
+  /**
+   * Takes the first free name, and returns its finished record, which `make` stores if needed. Only
+   * a wait has a `demand`.
+   */
   async #once(
     scope: Scope,
     base: string,
-    kind: "step" | "wait",
-    make: (name: string, returned: Promise<void>, hasBegun: boolean) => Promise<Step>,
+    demand: Demand | undefined,
+    make: (name: string) => Promise<Step>,
   ): Promise<Step> {
     let name = base;
     for (let n = 2; this.#names.has(name); n += 1) name = `${base}#${n}`;
     this.#names.add(name);
-    let onReturn = (): void => undefined;
-    const returned = new Promise<void>((resolve) => (onReturn = resolve));
-    scope.pending.add(returned);
+    scope.waits.hold();
     try {
       this.checkRunning();
       const stored = await this.stored();
       this.checkRunning();
-      const at = stored.findIndex((each) => each.name === name);
       let step = finished(stored, name);
+      const position = step && stored.indexOf(step);
       if (!step) this.#checkNew();
-      step ??= await make(name, returned, at >= 0);
-      await this.#order.turn(at >= 0 ? at : undefined);
+      step ??= await make(name);
+      await this.#order.turn(position);
+      // It has finished in a later race, and must not win those before that one.
+      while (demand?.hasLost) {
+        await scope.waits.released(new Promise<void>((resume) => (demand.onUse = resume)));
+        await this.#order.turn(position);
+      }
       scope.failed.delete(name);
       return step;
     } catch (error) {
       // The handler can end before it has awaited this call.
-      if (kind === "wait" ? error instanceof LeaseLost : this.#refusal) expectRejection(error);
+      if (demand ? error instanceof LeaseLost : this.#refusal) expectRejection(error);
       // This also keeps a loop that catches everything from blocking the event loop.
       await this.#order.turn();
       scope.failed.delete(name);
-      if (kind === "step") scope.failed.add(name);
+      if (!demand) scope.failed.add(name);
       this.#names.delete(name);
       throw error;
     } finally {
-      scope.pending.delete(returned);
-      onReturn();
+      this.#order.round += 1;
+      scope.waits.release();
     }
   }
 
@@ -269,30 +294,50 @@ export class Steps {
       this.#runningCalls -= 1;
       [call.writes.isClosed, this.#onlyCall] = [true, outer];
     }
-    let text: string;
+    const stored = await this.stored();
+    let plain: string;
     try {
-      text = resultJson(value, `the result of the step "${call.name}"`);
+      plain = strictJson(value, `the result of the step "${call.name}"`);
     } catch (error) {
       this.lease.incurable.add(error as Error);
       throw error;
     }
-    return this.#order.store(() => this.#store(call, text, span));
+    const before = (this.#resultBytes ??= byteLength(JSON.stringify(stored)));
+    const text = resultJson(value, plain, before);
+    this.#resultBytes += byteLength(text);
+    return this.#order.store(() =>
+      this.#store(call, text, span).catch((error: unknown) => {
+        if (text === plain || !isTooLarge(error)) throw error;
+        return this.#store(call, plain, span);
+      }),
+    );
   }
 
   async #store({ name, writes }: Call, text: string, span: WorkSpan): Promise<Step> {
     this.checkRunning();
     try {
-      await this.lease.storeStep(name, text, writes, span);
+      await this.lease.storeStep(name, text, writes.copy(), span);
       return { name, state: "done", result: JSON.parse(text), sender: null };
     } catch (error) {
       // The response may be lost, or the commit of an earlier call may have arrived late.
       const stored = finished(await this.lease.steps().catch(() => []), name);
       if (stored) return stored;
-      const isTooLarge = error instanceof DuetError && error.code === "VALUE_TOO_LARGE";
-      if (isTooLarge) this.lease.incurable.add(error);
+      if (isTooLarge(error)) this.lease.incurable.add(error);
       throw error;
     }
   }
+}
+
+/** Returns false for a full quota, which can be cured. */
+function isTooLarge(error: unknown): error is DuetError {
+  if (!(error instanceof DuetError)) return false;
+  return error.code === "VALUE_TOO_LARGE" && error.reason !== "USER_MAX_BYTES";
+}
+
+/** Returns the waits at which the job has last stopped. A loser has a finished wait after it. */
+function lastWaits(steps: Step[]): Step[] {
+  const waits = steps.filter(({ state }) => state !== "done");
+  return waits.slice(waits.findLastIndex(({ state }) => state !== "waiting") + 1);
 }
 
 function finished(steps: Step[], name: string): Step | undefined {

@@ -57,6 +57,13 @@ export class Writes {
     }
   }
 
+  /** Returns the same statements, for a commit that may be repeated with another end. */
+  copy(): Writes {
+    const copy = new Writes();
+    for (const part of this.#parts) copy.#parts.push({ ...part, statements: [...part.statements] });
+    return copy;
+  }
+
   /** Adds the ACK or the STEP. Returns the statements if one request can have them all. */
   finish(ack: Statement): Statement[] | undefined {
     this.add(ack);

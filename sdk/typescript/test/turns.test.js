@@ -20,8 +20,9 @@ test("no turn is empty", async () => {
 });
 
 test("each call has an input and a result", async () => {
-  for (const state of ["input-streaming", "input-available"]) {
-    const [call, result] = await turns("q", [{ type: "tool-pay", toolCallId: "c", state }]);
+  for (const state of ["input-streaming", "input-available", "approval-requested"]) {
+    const part = { type: "tool-pay", toolCallId: "c", state, approval: { id: "a" } };
+    const [call, result] = await turns("q", [part]);
     assert.deepEqual(call.content[0].input, {});
     assert.match(result.content[0].output.value, /without a result/);
   }

@@ -3,7 +3,7 @@
 import { answerId } from "../chat/messages.js";
 import type { MessageRow } from "../chat/table.js";
 import { Job } from "../job.js";
-import { defined, EMPTY, interrupted, textOf, type ChatMessage, type Part } from "../parts.js";
+import { abandoned, defined, EMPTY, textOf, type ChatMessage, type Part } from "../parts.js";
 import { qualified, statement } from "../sql.js";
 import { json } from "../values.js";
 
@@ -53,7 +53,7 @@ export class StoredAnswer {
 
   /** Makes the answer final with the acknowledgement of a cancelled job. */
   stop(): void {
-    this.#write({ ...interrupted(this.message), unfinished: undefined }, true);
+    this.#write({ ...abandoned(this.message), unfinished: undefined }, true);
   }
 
   /** Stores an error at once. It is no step, so that the job can fail again after a redrive. */

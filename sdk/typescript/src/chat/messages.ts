@@ -3,16 +3,15 @@
 import type { UIMessage } from "ai";
 
 import {
+  abandoned,
   defined,
   ended,
-  failed,
-  interrupted,
   isRecord,
   textOf,
   type ChatMessage,
   type Part,
 } from "../parts.js";
-import type { FileCell } from "../values.js";
+import { json, type FileCell } from "../values.js";
 import { isFinal, isQuestion, type ChatTable, type MessageRow, type Question } from "./table.js";
 
 const ANSWER = "-answer";
@@ -20,6 +19,8 @@ const ANSWER = "-answer";
 const FILE = "duet-file:";
 /** The number of messages before a question in which missing parts are looked for. */
 const COMPLETED_MESSAGES = 20;
+/** A request with a larger `body`, as JSON, fails before it changes anything. */
+const BODY_MAX_BYTES = 64 * 1024;
 
 /** The id is the same in every replay, so that `useChat` replaces the message. */
 export function answerId(question: string): string {
@@ -53,16 +54,22 @@ export function messageWithFile(row: MessageRow, url?: string, question?: Messag
   if (isQuestion(row)) return { id: row.id, role: "user", parts, metadata } as UIMessage;
   const id = answered === null ? row.id : answerId(answered);
   const answer = { id, role: "assistant", parts, metadata };
-  if (isFinal(row)) return concluded(answer, row) as UIMessage;
-  return (question?.stopped ? interrupted(answer) : answer) as UIMessage;
+  const isOver = isFinal(row) || question?.stopped;
+  return (isOver ? concluded(answer, row, question) : answer) as UIMessage;
 }
 
-/** Returns the message of a final answer, in which nothing is open any more. */
-export function concluded(message: ChatMessage, { error, stopped }: MessageRow): ChatMessage {
-  if (!error) return stopped ? interrupted(message) : ended(message);
-  // The failed attempts may have got the approval, and may have run the tool.
-  const parts = message.parts.map((it) => (it.state === "approval-requested" ? failed(it) : it));
-  return interrupted({ ...message, parts });
+/** Returns the message of an answer whose job is over, in which nothing is open any more. */
+export function concluded(
+  message: ChatMessage,
+  row?: MessageRow,
+  question?: MessageRow,
+): ChatMessage {
+  if (row?.error) return abandoned(message, false);
+  if (isFinal(row) && !row?.stopped) return ended(message);
+  return abandoned(
+    message,
+    Boolean(row?.ui_message?.unfinished ?? question?.ui_message?.unapproved),
+  );
 }
 
 function urlOf(file: FileCell): string {
@@ -87,7 +94,12 @@ export async function toQuestion(
   earlier: MessageRow | undefined,
   { hasMessages, isUnchanged, hadPart }: Record<"hasMessages" | "isUnchanged" | "hadPart", boolean>,
 ): Promise<Question> {
-  const { parts, metadata } = asked;
+  const { parts, metadata, body = null } = asked;
+  const { size } = new Blob([json(body)]);
+  if (hasMessages && size > BODY_MAX_BYTES) {
+    const problem = `the body of the request has ${size} bytes, more than ${BODY_MAX_BYTES}`;
+    throw new RangeError(`${problem}; send large content as a file`);
+  }
   const files = parts.filter(({ type }) => type === "file");
   const stored = earlier?.attachment ?? null;
   const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
@@ -142,17 +154,18 @@ export async function completeAnswers(
     return [{ asked, question }];
   });
   const answers = await table.answers(gaps.map(({ question }) => question));
+  const open = await table.findAll(
+    gaps.map(({ question }) => question).filter((id) => !isFinal(answers.get(id))),
+  );
+  await table.addFailures(open, answers);
   for (const { asked, question } of gaps) {
     const row = answers.get(question);
     if (!row) continue;
-    const whole = messageWithFile(
-      row,
-      undefined,
-      isFinal(row) ? undefined : await table.find(question),
-    );
+    const stored = open.find(({ id }) => id === question);
+    const whole = messageWithFile(row, undefined, stored);
     const at = messages.indexOf(asked) + 1;
     if (at === 0) continue;
-    if (isFinal(row)) partial.delete(question);
+    if (!stored) partial.delete(question);
     const next = messages[at];
     if (next?.id === whole.id) {
       // Later copies of the list share the old object, and a memoised component needs a new one.

@@ -7,7 +7,6 @@ import type { LiveRows, LiveState } from "../live.js";
 import {
   approvals,
   EMPTY,
-  interrupted,
   responded,
   type Approval,
   type ChatMessage,
@@ -15,21 +14,29 @@ import {
 } from "../parts.js";
 import { abortable } from "../waiting.js";
 import { ChunkWriter } from "./chunks.js";
+import { JOB_FAILED, JOB_GONE } from "./jobs.js";
 import { answerId, concluded } from "./messages.js";
-import { isFinal, isGrowing, runsTool } from "./table.js";
-import type { Exchange } from "./watch.js";
+import { Silence } from "./silence.js";
+import { failedAnswer, isFinal, runsTool, type MessageRow } from "./table.js";
+import type { Exchange, Sighting } from "./watch.js";
 
 /** Silence is counted in steps, so that a suspended page does not count its sleep. */
 const STEP_SECONDS = 1;
-/** After a stop, a worker that has streamed tokens gets this time to store its answer. */
+/** The time that a stop gets to reach the rows, unless the state of the job tells more. */
 const STOPPING_SECONDS = 3;
-/** A running tool can commit for as long as a cancelled job keeps its lease. */
-const TOOL_STOPPING_SECONDS = 10;
+/** A cancelled job runs for at most 10 s. A stopped chat does not wait for any other. */
+const CANCELLED_MAX_SECONDS = 12;
+/**
+ * Without a timeout, a question that has no job fails after this time. Its group may not have read
+ * it yet, or its job may have passed the work on.
+ */
+const NO_JOB_SECONDS = 30;
 
 export interface AnswerSource {
   question: string;
   /** Reports the stored rows whenever they change. */
   follow: (report: (now: Exchange) => void) => Promise<void>;
+  look: () => Promise<Sighting>;
   tokens: LiveRows<TokenRow>;
   /** The responses that the chat has sent, which the stored message does not have yet. */
   responses: Approval[];
@@ -43,7 +50,7 @@ export interface AnswerSource {
 /** What is known of an answer at one moment. */
 interface Progress extends Exchange {
   tokens: LiveState<TokenRow>;
-  silentSeconds: number;
+  silence: Silence;
 }
 
 /** What a chat shows at one moment. */
@@ -54,14 +61,14 @@ interface View {
 }
 
 /**
- * Writes an answer until it is final, has been stopped or waits for an approval. Returns true if it
- * is final. Throws the reason of `signal`, or if no worker answers.
+ * Writes an answer until it is final, has been stopped or waits for an approval. Returns its
+ * row. Throws the reason of `signal`, or if no worker answers.
  */
 export async function writeAnswer(
   output: ReadableStreamDefaultController<UIMessageChunk>,
   source: AnswerSource,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<MessageRow | undefined> {
   // `useChat` keeps and changes the objects of some chunks.
   const send = (chunk: Part): void => output.enqueue({ ...chunk } as UIMessageChunk);
   const writer = new ChunkWriter(send, source.shown);
@@ -81,16 +88,18 @@ export async function writeAnswer(
     const errorText = now.answer?.error;
     send(errorText ? { type: "error", errorText } : { type: "finish" });
     output.close();
-    return isFinal(now.answer);
+    return now.answer;
   }
-  return false;
 }
 
 function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progress): View {
-  const { answer, isStopped, tokens, silentSeconds } = now;
+  const { answer, stopped, tokens, silence } = now;
   if (answer && isFinal(answer)) {
     const parts = answer.body ? [{ type: "text", text: answer.body }] : [];
-    return { message: concluded(answer.ui_message ?? { ...EMPTY, parts }, answer), isLast: true };
+    return {
+      message: concluded(answer.ui_message ?? { ...EMPTY, parts }, answer, stopped),
+      isLast: true,
+    };
   }
   if (tokens.error) throw tokens.error;
   const stored = answer?.ui_message;
@@ -100,23 +109,41 @@ function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progre
   let message = live
     ? revocable(live.message, stored?.parts.length ?? 0)
     : responded(stored ?? EMPTY, responses);
-  // Unless the row says so, only the tokens tell whether a worker is running.
   const isIdle = !live && tokens.status === "live";
-  const goesOn = stored?.unfinished && (isGrowing(answer) || responses.length > 0);
-  const isInTool = runsTool(answer);
-  const stopping = isInTool ? TOOL_STOPPING_SECONDS : Math.min(STOPPING_SECONDS, timeoutSeconds);
-  if (isStopped && ((isIdle && !goesOn) || silentSeconds >= stopping)) {
-    // A job that stores no progress has acted on the responses only if it has streamed.
-    const last = live && !stored?.unfinished ? message : (stored ?? EMPTY);
-    return { message: interrupted(last), isLast: true };
+  if (stopped) {
+    const patience = stoppingSeconds(silence, isIdle && !stored?.unfinished, timeoutSeconds);
+    const last = concluded(stored ?? message, answer, stopped);
+    if (silence.seconds >= patience) return { message: last, isLast: true };
   }
   // `useChat` sends no response while another call has no result.
-  if (isInTool) message = { ...message, parts: message.parts.map(withoutRequest) };
-  // Users cannot see topics, so silence is the only sign of a dead letter.
-  if (silentSeconds >= timeoutSeconds && !isInTool) {
+  if (runsTool(answer)) message = { ...message, parts: message.parts.map(withoutRequest) };
+  if (stopped) return { message, live, isLast: false };
+  const { standing, seconds = 0 } = silence.last ?? {};
+  const isHealthy = standing === "running" || standing === "waiting" || standing === "behind";
+  if (!isHealthy && seconds >= timeoutSeconds) {
     throw new Error(`no worker has answered for ${timeoutSeconds} s; ask again`);
   }
   return { message, live, isLast: isIdle && approvals(message, "approval-requested").length > 0 };
+}
+
+/** Returns the silence after which the job of a stopped question stores nothing more. */
+function stoppingSeconds({ last }: Silence, seemsIdle: boolean, timeoutSeconds: number): number {
+  if (!last || last.standing === "running") return CANCELLED_MAX_SECONDS;
+  return last.standing === "unknown" && !seemsIdle ? Math.min(STOPPING_SECONDS, timeoutSeconds) : 0;
+}
+
+/** Returns the rows, with an error if their job has ended without a final answer. */
+function judged(source: AnswerSource, followed: Exchange, { last }: Silence): Exchange {
+  if (!last?.rows) return followed;
+  const { answer, stopped } = last.rows;
+  if (stopped || isFinal(answer)) return last.rows;
+  const fail = (error: string): Exchange => ({
+    answer: failedAnswer(source.question, answer, error),
+  });
+  if (last.standing === "failed") return fail(JOB_FAILED);
+  if (answer?.ui_message?.unfinished && last.seconds >= STOPPING_SECONDS) return fail(JOB_GONE);
+  const isOverdue = source.timeoutSeconds === Infinity && last.seconds >= NO_JOB_SECONDS;
+  return isOverdue ? fail(JOB_GONE) : followed;
 }
 
 /**
@@ -140,7 +167,6 @@ function withoutRequest(part: Part): Part {
 async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenerator<Progress> {
   let exchange: Exchange | undefined;
   let failure: Error | undefined;
-  let silentSeconds = 0;
   let hasChanged: boolean;
   let latest = { attempt: "", n: -1 };
   let resume = (): void => undefined;
@@ -149,8 +175,12 @@ async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenera
     hasChanged = true;
     resume();
   };
+  let silence = new Silence(source, wake);
   const report = (now: Exchange): void => {
-    if (now.isStopped !== exchange?.isStopped || now.answer !== exchange.answer) silentSeconds = 0;
+    if (now.stopped !== exchange?.stopped || now.answer !== exchange?.answer) {
+      silence = new Silence(source, wake);
+      if (now.stopped && !isFinal(now.answer)) silence.poll();
+    }
     if (now !== exchange) wake();
     exchange = now;
   };
@@ -167,9 +197,9 @@ async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenera
       // A token behind a gap is not shown, but its worker is not silent.
       for (const { attempt, n } of tokens.rows) {
         const isNew = attempt === latest.attempt ? n > latest.n : attempt > latest.attempt;
-        if (isNew) [latest, silentSeconds] = [{ attempt, n }, 0];
+        if (isNew) [latest, silence] = [{ attempt, n }, new Silence(source, wake)];
       }
-      if (exchange) yield { ...exchange, tokens, silentSeconds };
+      if (exchange) yield { ...judged(source, exchange, silence), tokens, silence };
       signal.throwIfAborted();
       if (hasChanged) continue;
       const step = Math.min(STEP_SECONDS, source.timeoutSeconds);
@@ -178,7 +208,10 @@ async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenera
         // An outage is not the worker's silence.
         if (tokens.status === "live") timer = setTimeout(resolve, step * 1000, true);
       });
-      if (await abortable(isSilent, signal)) silentSeconds += step;
+      if (await abortable(isSilent, signal)) {
+        silence.seconds += step;
+        silence.poll();
+      }
       clearTimeout(timer);
     }
   } finally {

@@ -4,11 +4,13 @@
 // may also have only an index on `chat_id`. `ORDER BY id … LIMIT` makes a query use that index for
 // a chat of any size, and stop early.
 
-import type { Client } from "../client.js";
+import { streamed, type TokenRow } from "../answers.js";
+import type { Client, JobStatus } from "../client.js";
 import { DuetError } from "../errors.js";
-import { approvals, isRunning, type Approval, type ChatMessage } from "../parts.js";
+import { approvals, EMPTY, isRunning, type Approval, type ChatMessage } from "../parts.js";
 import { literal, parts, qualified } from "../sql.js";
 import { json, type FileCell } from "../values.js";
+import { JOB_FAILED, JOB_GONE, standingOf } from "./jobs.js";
 
 export interface MessageRow {
   id: string;
@@ -70,6 +72,29 @@ export function isQuestion({ reply_to, author }: MessageRow): boolean {
   return reply_to === null && author !== "agent" && author !== "assistant";
 }
 
+/** The answers whose errors come from their jobs, and are not stored. A redrive takes them back. */
+const derived = new WeakSet<MessageRow>();
+
+export function isDerived(answer: MessageRow | undefined): boolean {
+  return answer !== undefined && derived.has(answer);
+}
+
+/** Returns an answer with the error of its job. */
+export function failedAnswer(
+  question: string,
+  answer: MessageRow | undefined,
+  error: string,
+): MessageRow {
+  const empty = { id: "", chat_id: "", body: "", attachment: null, ui_message: EMPTY };
+  const row = { ...empty, ...answer, reply_to: question, error };
+  derived.add(row);
+  return row;
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof DuetError && !error.retryable && !error.maybeApplied;
+}
+
 /** The largest LIMIT for which the server reads rows in the order of an index. */
 const ORDERED_ROWS_MAX = 10_000;
 /** The number of latest questions at which `stop` looks first, and at which `denyBefore` looks. */
@@ -95,12 +120,45 @@ export class ChatTable {
 
   /** Returns all rows that answer nothing in order, or the last ones, and their answers. */
   async exchanges(last?: number): Promise<[MessageRow[], Map<string, MessageRow>]> {
-    if (last === undefined) {
-      const rows = await this.#select("ORDER BY id");
-      return [rows.filter((row) => row.reply_to === null), byQuestion(rows)];
+    const rows = await (last === undefined
+      ? this.#select("ORDER BY id")
+      : this.lastQuestions(last));
+    const questions = rows.filter((row) => row.reply_to === null);
+    const answers =
+      last === undefined ? byQuestion(rows) : await this.answers(questions.map(({ id }) => id));
+    await this.addFailures(questions, answers);
+    return [questions, answers];
+  }
+
+  /** Returns the jobs of the chat, or nothing if the topic, its groups or the node refuse that. */
+  async jobs(): Promise<JobStatus[] | undefined> {
+    try {
+      return await this.client.jobs(this.#topic, this.chatId, await this.#ownJobs());
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
     }
-    const questions = await this.lastQuestions(last);
-    return [questions, await this.answers(questions.map(({ id }) => id))];
+  }
+
+  /** Gives an error to the answers that no job will complete. */
+  async addFailures(questions: MessageRow[], answers: Map<string, MessageRow>): Promise<void> {
+    const open = questions.filter(
+      (row) => isQuestion(row) && !row.stopped && !isFinal(answers.get(row.id)),
+    );
+    if (open.length === 0) return;
+    // A chat must also load without its jobs. Its stream asks again.
+    const jobs = await this.jobs().catch(() => undefined);
+    const errors = new Map<string, string>();
+    for (const { id } of open) {
+      const standing = standingOf(jobs, id);
+      if (standing === "failed") errors.set(id, JOB_FAILED);
+      if (standing === "gone" && answers.get(id)?.ui_message?.unfinished) errors.set(id, JOB_GONE);
+    }
+    // A job may have stored its answer since the first read.
+    const latest = await this.answers([...errors.keys()]);
+    for (const [id, error] of errors) {
+      const answer = latest.get(id);
+      answers.set(id, answer && isFinal(answer) ? answer : failedAnswer(id, answer, error));
+    }
   }
 
   async lastQuestions(count = RECENT_QUESTIONS): Promise<MessageRow[]> {
@@ -109,6 +167,10 @@ export class ChatTable {
 
   async find(id: string): Promise<MessageRow | undefined> {
     return (await this.#select(`AND id = ${literal(id)}`))[0];
+  }
+
+  async findAll(ids: string[]): Promise<MessageRow[]> {
+    return (await Promise.all(ids.map((id) => this.find(id)))).flatMap((row) => row ?? []);
   }
 
   /** Returns the answers by the ids of their questions. Reads at most `limit` of them. */
@@ -154,8 +216,7 @@ export class ChatTable {
       return (await this.client.cancel(this.#topic, this.chatId, options)) > 0;
     } catch (error) {
       // The default topic may be missing or closed to users, or the node may lack CANCEL.
-      const isRefused = error instanceof DuetError && !error.retryable && !error.maybeApplied;
-      if (isRefused && this.tables.topic === undefined) return false;
+      if (isRefusal(error) && this.tables.topic === undefined) return false;
       throw error;
     }
   }
@@ -164,8 +225,10 @@ export class ChatTable {
   async stop(): Promise<void> {
     // After the cancel, its worker may have answered, and a new question may have a job.
     const waiting = await this.waiting();
+    // A failure here must not prevent the stop.
+    const unapproved = await this.#unapproved(waiting).catch(() => undefined);
     // In this order, a chat never looks stopped while a job still holds up its next question.
-    await this.cancel();
+    if ((await this.cancel()) && unapproved) await this.#markUnapproved(unapproved);
     await this.markStopped(waiting);
   }
 
@@ -207,6 +270,32 @@ export class ChatTable {
       const [questions, answers] = await this.exchanges(count);
       const open = questions.filter(({ id }) => !isFinal(answers.get(id)));
       if (open.length < count) return open.filter(isQuestion).map(({ id }) => id);
+    }
+  }
+
+  /** Returns the question that still waits for an approval, if its answer cannot prove that. */
+  async #unapproved(questions: string[]): Promise<string | undefined> {
+    const unclear = [...(await this.answers(questions))].filter(
+      ([, answer]) => awaited(answer).length > 0 && !answer.ui_message?.unfinished,
+    );
+    const jobs = unclear.length > 0 ? await this.jobs() : undefined;
+    const [id, answer] = unclear.find(([each]) => standingOf(jobs, each) === "waiting") ?? [];
+    if (id === undefined) return undefined;
+    // A job that has acted on the approval can wait too, as before a retry.
+    const sql = `SELECT * FROM ${qualified(this.tables.tokens)} WHERE question = $1`;
+    const { rows } = await this.client.sql<TokenRow>(sql, [id]);
+    return streamed(rows, id, answer?.ui_message) ? undefined : id;
+  }
+
+  async #markUnapproved(id: string): Promise<void> {
+    const row = await this.find(id);
+    const message = row?.ui_message ?? { parts: [{ type: "text", text: row?.body }] };
+    const sql = `UPDATE ${this.#table} SET stopped = true, ui_message = $2 WHERE id = $1`;
+    try {
+      await this.client.sql(sql, [id, json({ ...message, unapproved: true })]);
+    } catch (error) {
+      // Without the mark, the outcome of the call is shown as unknown.
+      if (!isRefusal(error)) throw error;
     }
   }
 

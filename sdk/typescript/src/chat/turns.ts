@@ -2,7 +2,7 @@
 
 import type { UIMessage } from "ai";
 
-import { isRecord, withoutResult, type Part } from "../parts.js";
+import { abandoned, isRecord, type Part } from "../parts.js";
 import { messageWithFile } from "./messages.js";
 import type { MessageRow } from "./table.js";
 
@@ -11,15 +11,15 @@ export const NO_TEXT: Part = { type: "text", text: "(no text)" };
 
 /**
  * Returns the message of a row, for the history that a model gets. It gives no empty turn, and a
- * call without a result has failed, unless it still waits for its approval. The id and the role
- * never come from `ui_message`, which a user writes for a question. If the `question` of an answer
- * was stopped, the answer asks for no approval. The attachment is only in `metadata.attachment`.
+ * call without a result has failed, unless the stop of the `question` has denied it. The id and the
+ * role never come from `ui_message`, which a user writes for a question. The attachment is only in
+ * `metadata.attachment`.
  */
 export function toMessage(row: MessageRow, question?: MessageRow): UIMessage {
   const message = messageWithFile(row, undefined, question);
   const given = message.parts as Part[];
   if (message.role === "assistant") {
-    return { ...message, parts: wellFormedTurns(given.map(withoutResult)) } as UIMessage;
+    return { ...message, parts: wellFormedTurns(abandoned(message).parts) } as UIMessage;
   }
   const parts = given.filter((part) => !isBlank(part));
   return {

@@ -2,11 +2,19 @@
 
 import type { Change } from "../follow.js";
 import { literal } from "../sql.js";
+import { standingOf, type Standing } from "./jobs.js";
 import { isFinal, type ChatTable, type MessageRow } from "./table.js";
 
 export interface Exchange {
   answer?: MessageRow;
-  isStopped: boolean;
+  /** The row of the question, if that is stopped. */
+  stopped?: MessageRow;
+}
+
+/** The state of a job. If it is over, `rows` has all that it has stored. */
+export interface Sighting {
+  standing: Standing;
+  rows?: Exchange;
 }
 
 /** The error of an answer that can never come. */
@@ -48,11 +56,11 @@ export class ChatWatch {
   async follow(question: string, isNew: boolean, report: (now: Exchange) => void): Promise<void> {
     const { table } = this;
     await this.ready;
-    let now: Exchange = isNew ? { isStopped: false } : await this.#stored(question);
+    let now: Exchange = isNew ? {} : await this.#stored(question);
     for (let hasGap = true; ;) {
       report(now);
       if (isFinal(now.answer)) return;
-      const isQueued = !now.answer && !now.isStopped;
+      const isQueued = !now.answer && !now.stopped;
       if (hasGap && isQueued) await table.denyBefore(question);
       const change = await this.#next();
       hasGap = change.kind === "reset";
@@ -63,7 +71,7 @@ export class ChatWatch {
         const { kind, row } = change;
         if (row.id === question) {
           if (kind === "delete") throw new QuestionDeleted();
-          now = { ...now, isStopped: row.stopped === true };
+          now = { ...now, stopped: row.stopped ? row : undefined };
         } else if (kind !== "delete" && row.reply_to === question) {
           now = { ...now, answer: row };
         } else if (kind !== "delete" && isQueued && row.chat_id === table.chatId) {
@@ -73,18 +81,26 @@ export class ChatWatch {
     }
   }
 
+  async look(question: string): Promise<Sighting> {
+    const standing = standingOf(await this.table.jobs(), question);
+    const isOver = standing === "failed" || standing === "gone";
+    // The subscription may not have delivered the job's last commit yet.
+    return { standing, rows: isOver ? await this.#stored(question, false) : undefined };
+  }
+
   close(): void {
     this.#closing.abort();
     this.#changes.return(undefined).catch(() => undefined);
   }
 
-  async #stored(question: string): Promise<Exchange> {
+  async #stored(question: string, withFailure = true): Promise<Exchange> {
     const { table } = this;
     const [row, latest] = await Promise.all([table.find(question), table.answers([question], 1)]);
     if (!row) throw new QuestionDeleted();
     // An error may have been written after the answer.
     const answers = latest.get(question)?.error ? await table.answers([question]) : latest;
-    return { answer: answers.get(question), isStopped: row.stopped === true };
+    if (withFailure) await table.addFailures([row], answers);
+    return { answer: answers.get(question), stopped: row.stopped ? row : undefined };
   }
 
   async #skipToReady(): Promise<void> {

@@ -1,6 +1,6 @@
 """Puts each fault at each point of a conversation with two tools and an approval.
 
-AGENT_FAULTS_SEED selects another sample, and DUET_TEST_LARGE=1 runs all cases.
+DUET_TEST_SEED selects another sample, and DUET_TEST_LARGE=1 runs all cases.
 """
 
 import json
@@ -30,7 +30,7 @@ CASES = [
     if not (point == "approval" and kind in OF_SERVICES)
 ]
 if os.environ.get("DUET_TEST_LARGE") != "1":
-    CASES = random.Random(int(os.environ.get("AGENT_FAULTS_SEED", "0"))).sample(CASES, 3)
+    CASES = random.Random(os.environ.get("DUET_TEST_SEED", "0")).sample(CASES, 3)
 
 
 @pytest.fixture(scope="module")

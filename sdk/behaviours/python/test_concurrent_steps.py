@@ -1,4 +1,4 @@
-"""Each test runs with both clients: with tasks, and with threads."""
+"""Steps beside each other. Only tasks have an order; the other tests also run with threads."""
 
 import asyncio
 import threading
@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
-from helpers import Awaited, dead_letters, one_attempt
+from helpers import Awaited, dead_letters, one_attempt, work_async
 
 from duetdb import AsyncClient
 from harness import ASK, REPLY, WAIT, answers, group, until
@@ -44,7 +44,7 @@ def after(job, event, result):
     return wait if isinstance(job, Awaited) else partial(asyncio.to_thread, wait)
 
 
-def test_concurrent_steps_return_in_their_stored_order(root, alice, work):
+def test_concurrent_steps_return_in_their_stored_order(root, alice, ns):
     seen = []
 
     async def race(job):
@@ -66,7 +66,7 @@ def test_concurrent_steps_return_in_their_stored_order(root, alice, work):
             return letter
 
         ann, bob = write(1, after(job, has_first, "Ann")), write(2, lambda: "Bob")
-        return await asyncio.gather(start(job, ann), start(job, bob))
+        return await asyncio.gather(ann, bob)
 
     async def answer(job):
         if not seen:
@@ -75,28 +75,29 @@ def test_concurrent_steps_return_in_their_stored_order(root, alice, work):
         await job.wait_for("ok")
 
     alice.sql(ASK, ["a"])
-    work(answer)
+    work_async(ns, answer)
     assert root.signal("questions", "a", "ok", user="alice") == 1
-    work(answer)
+    work_async(ns, answer)
     assert seen == [[100, "Dear Ann", "Dear Bob"]] * 2
 
 
-def test_a_wait_lets_the_steps_beside_it_run_first(root, alice, work):
+def test_a_wait_lets_the_steps_beside_it_run_first(root, alice, ns):
     async def answer(job):
         async def ask():
             await job.step("draft", list)
+            await job.query("SELECT 1")
             return await job.step("ask", lambda: job.write(REPLY, ["asked"]) or "!")
 
         branches = [job.wait_for("first"), ask(), job.wait_for("second")]
-        results = await asyncio.gather(*(start(job, each) for each in branches))
+        results = await asyncio.gather(*branches)
         job.write(REPLY, ["".join(results)])
 
     alice.sql(ASK, ["a"])
     for name in ["second", "first"]:
-        work(answer)
+        work_async(ns, answer)
         assert answers(alice) == ["asked"]
         assert root.signal("questions", "a", name, name, user="alice") == 1
-    work(answer)
+    work_async(ns, answer)
     assert answers(alice) == ["asked", "first!second"]
 
 

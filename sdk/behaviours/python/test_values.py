@@ -88,9 +88,9 @@ def test_a_used_up_limit_says_how_long_to_wait(root, alice, ns):
     assert 3000 < refused.value.retry_after <= 3600
 
 
-@pytest.mark.parametrize("sent", [{"reason": "USER_BYTES_EXCEEDED"}, {}], ids=["new", "old"])
+@pytest.mark.parametrize("sent", [{"reason": "USER_MAX_BYTES"}, {}], ids=["new", "old"])
 def test_an_error_has_its_reason(sent):
-    fields = {"code": "LIMIT_EXCEEDED", "retryable": False, "maybe_applied": False, **sent}
+    fields = {"code": "VALUE_TOO_LARGE", "retryable": False, "maybe_applied": False, **sent}
     flat = json.dumps({"error": "full", **fields}).encode()
     nested = json.dumps({"error": {"message": "full", **fields}}).encode()
 
@@ -105,7 +105,7 @@ def test_an_error_has_its_reason(sent):
                 call("a.b")
             error = refused.value
             for each in [error, copy.copy(error), pickle.loads(pickle.dumps(error))]:
-                assert (each.code, each.reason) == ("LIMIT_EXCEEDED", sent.get("reason"))
+                assert (each.code, each.reason) == ("VALUE_TOO_LARGE", sent.get("reason"))
 
 
 def test_half_a_character_is_explained(root, alice):

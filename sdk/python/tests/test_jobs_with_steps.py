@@ -120,6 +120,36 @@ def test_concurrent_steps_keep_their_writes_and_finish_before_a_wait(alice, ns):
     assert answers(alice) == ["commits"]
 
 
+def test_threads_that_share_the_name_of_a_step_get_a_warning(root, alice, caplog):
+    def answer(job):
+        job.step("shared", list)
+        with ThreadPoolExecutor(1) as thread:
+            for name in ["own", "own", "shared", "shared"]:
+                thread.submit(job.step, name, list).result()
+
+    alice.sql(ASK, ["a"])
+    work(root, answer)
+    [warning] = reports(caplog)
+    assert "several threads call the step 'shared'" in warning
+
+
+def test_a_full_quota_costs_a_step_only_an_attempt(root, alice, ns):
+    refusals = [duetdb.Error("full", "VALUE_TOO_LARGE")]
+    refusals[0].reason = "USER_MAX_BYTES"
+
+    async def refuses(body, send):
+        if b'"STEP ' in body and refusals:
+            raise refusals.pop()
+        return await send()
+
+    async def answer(job):
+        await job.step("a", lambda: job.write(REPLY, [f"attempt {job.attempt}"]))
+
+    alice.sql(ASK, ["a"])
+    until(lambda: work_async(ns, answer, refuses) or group(root, ns)["lag"] == 0)
+    assert answers(alice) == ["attempt 2"]
+
+
 def test_a_step_writes_files(root, alice):
     sql = """INSERT INTO messages (chat_id, author, body, attachment)
              VALUES ('', 'agent', 'file', FILE('f'))"""

@@ -22,6 +22,7 @@ from ._errors import (
 from ._job import AsyncJob
 from ._json import Json
 from ._live import Change
+from ._notify import JobStatus
 from ._parts import ChatMessage, text_of
 from ._sql import Result
 from ._steps import Signal
@@ -44,6 +45,7 @@ __all__ = [
     "Error",
     "File",
     "Job",
+    "JobStatus",
     "Json",
     "LeaseLost",
     "NotFound",

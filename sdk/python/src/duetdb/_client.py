@@ -10,7 +10,7 @@ from ._api import Api, new_key
 from ._credentials import Token
 from ._job import AsyncJob
 from ._live import Change, Query
-from ._notify import Key
+from ._notify import JobStatus, Key
 from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
@@ -164,6 +164,10 @@ class AsyncClient:
         A running handler sees `job.cancelled`, and has 10 s to commit what it has.
         """
         return await _notify.cancel(self._api, topic, key, user)
+
+    async def jobs(self, topic: str, key: Key, *, user: str | None = None) -> list[JobStatus]:
+        """Returns the unfinished and the failed jobs of a key. See `signal` for `user`."""
+        return await _notify.jobs(self._api, topic, key, user)
 
     def follow(
         self, table: str, *, after: str | None = None, **query: Unpack[Query]

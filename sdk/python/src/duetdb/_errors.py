@@ -13,7 +13,7 @@ _CAUSES_MAX = 8
 class Error(Exception):
     """A request has failed. `code` is one of the codes in docs/errors.md."""
 
-    #: Tells the cases of one code apart, such as "USER_BYTES_EXCEEDED", if the node has sent it.
+    #: Tells the cases of one code apart, such as "USER_MAX_BYTES", if the node has sent it.
     reason: str | None = None
     #: PostgreSQL's code for the error of a statement, such as "23505".
     sqlstate: str | None = None

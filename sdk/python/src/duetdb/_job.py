@@ -7,7 +7,6 @@ from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from threading import get_ident
 from typing import Any, Literal, overload
 
 from ._chunks import Chunk, Unset
@@ -148,11 +147,11 @@ class AsyncJob(Message):
 
     async def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
         """Same as `wait_for`, but returns the signal with its sender."""
-        return await self._steps.signal(name, timeout, get_ident())
+        return await self._steps.signal(name, timeout)
 
     async def sleep(self, seconds: float) -> None:
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
-        await self._steps.sleep(seconds, get_ident())
+        await self._steps.sleep(seconds)
 
     def _user_for(self, as_user: object) -> str | None:
         if isinstance(as_user, str):
@@ -179,7 +178,8 @@ class AsyncJob(Message):
         request = api.request(
             statement(sql, params, self._user_for(as_user)), {}, is_background=True
         )
-        return await self._lease.during_handler(lambda: api.result(request))
+        with self._steps.reading():
+            return await self._lease.during_handler(lambda: api.result(request))
 
     async def download(self, file: File, table: str | None = None) -> bytes:
         """Returns the content of a file of the message's user, by default in its table."""
@@ -187,7 +187,8 @@ class AsyncJob(Message):
         if table is None:
             raise ValueError("the message has no table; pass the table of the file")
         download = partial(self._lease.api.download, table, file, self.user, is_background=True)
-        return await self._lease.during_handler(download)
+        with self._steps.reading():
+            return await self._lease.during_handler(download)
 
     @overload
     async def stream(

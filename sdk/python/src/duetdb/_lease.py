@@ -183,10 +183,29 @@ class Lease:
         else:
             await self._fenced(lambda: self._commit_in_transaction(writes, step))
 
-    async def wait(self, name: str, options: Mapping[str, object]) -> Row:
-        """Returns the record of a wait that is over, or closes the job and raises Waiting."""
-        listed = ", ".join(f"{option} = ${at}" for at, option in enumerate(options, 3))
-        wait = self._own("WAIT", f" NAME $2 WITH ({listed})", name, *options.values())
+    async def wait(self, waits: Mapping[str, Mapping[str, object]]) -> Row:
+        """Returns the record of the wait that was over first, or closes the job and raises Waiting.
+
+        `waits` has the options of each wait by its name.
+        """
+        try:
+            return await self._wait(waits)
+        except Error as error:
+            is_older = error.code == "INVALID_SQL" or error.reason == "UPGRADE_PENDING"
+            if len(waits) == 1 or not is_older:
+                raise
+        # Older nodes take one wait at a time.
+        return await self._wait(dict(islice(waits.items(), 1)))
+
+    async def _wait(self, waits: Mapping[str, Mapping[str, object]]) -> Row:
+        clauses: list[str] = []
+        params: list[object] = []
+        for name, options in waits.items():
+            first = len(params) + 2
+            listed = ", ".join(f"{option} = ${at}" for at, option in enumerate(options, first + 1))
+            clauses.append(f" NAME ${first} WITH ({listed})")
+            params += [name, *options.values()]
+        wait = self._own("WAIT", ",".join(clauses), *params)
         request = self.api.request(wait, {}, is_background=True)
         self.has_wait_in_flight = True
         try:

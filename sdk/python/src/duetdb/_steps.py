@@ -11,10 +11,11 @@ from itertools import chain, count
 from numbers import Real
 from typing import Any, NamedTuple
 
+from ._calls import Call, Wait
 from ._errors import Cancelled, Error, LeaseLost, RetryLater, WaitTimeout
 from ._handlers import HANDLER_RETURNED
 from ._json import json_text, loads, utf8
-from ._lease import Lease
+from ._lease import Lease, log
 from ._order import Order
 from ._values import Row
 from ._writes import Writes
@@ -59,7 +60,6 @@ class Step(NamedTuple):
     #: The name under which it is stored.
     name: str
     writes: Writes
-    thread: int
     is_nested: bool
 
 
@@ -70,19 +70,21 @@ class Steps:
         self._lease = lease
         self._loop = asyncio.get_running_loop()
         self._names: set[str] = set()
+        # The thread that has first used each name of a step, or None once another one has too.
+        self._threads: dict[str, int | None] = {}
         self._top = _Scope("", [])
         self._names_lock = threading.Lock()
         self._running: set[Step] = set()
         # The running steps that can contain others. A wait ends them instead of awaiting them.
         self._containers: set[Step] = set()
         self._step_ended = asyncio.Event()
-        # The records of earlier runs by their names, once they are read.
-        self._stored: dict[str, Row] | None = None
-        # Held during each request, so that the responses arrive in the stored order.
-        self._turn = asyncio.Lock()
-        # The server takes one wait at a time. They queue here in the order of their calls.
-        self._next_wait = asyncio.Lock()
-        self._order = Order()
+        self._reads = 0
+        # The finished records by their names, once those of earlier runs are read.
+        self._stored: dict[str, Row] = {}
+        self._has_read = False
+        # The waits at which an earlier run has ended, and which this one has not called.
+        self._skipped: list[str] = []
+        self._order = Order(lease, lambda: bool(self._running or self._reads), self._send_waits)
         self._is_concurrent = False
         self._has_handler_failed = False
         #: True if no new step begins once the worker stops.
@@ -95,14 +97,25 @@ class Steps:
     def begin_handler(self) -> None:
         """Notes that the current thread or task is the handler's."""
         _current.set(_Caller(self._lease, self._lease.writes, self._top))
-        self._order.home = threading.get_ident()
 
     async def finish_running(self) -> None:
         """Lets the running steps of a failed handler commit, and refuses other steps and waits."""
         self._has_handler_failed = True
         with suppress(TimeoutError):
             async with asyncio.timeout(_FINISH_SECONDS):
-                await self._until_no_step_runs()
+                while self._running:
+                    self._step_ended.clear()
+                    await self._step_ended.wait()
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """Holds new waits back during a read in the event loop, because a step may follow it."""
+        self._reads += 1
+        try:
+            yield
+        finally:
+            self._reads -= 1
+            self._order.changed.set()
 
     def writes(self) -> Writes:
         """Returns the writes of the caller's step, or those of the job outside of steps."""
@@ -127,9 +140,10 @@ class Steps:
         if not callable(function):
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
         scope = self._scope(name)
+        self._warn_if_shared(name)
         running = self._containers if prefix else self._running
         with self._named(scope.prefix + name) as free:
-            step = Step(free, Writes(), threading.get_ident(), scope is not self._top)
+            step = Step(free, Writes(), scope is not self._top)
             running.add(step)
             self._is_concurrent |= len(self._running) > 1
             inner = _Scope(prefix, []) if prefix else None
@@ -146,6 +160,7 @@ class Steps:
                 step.writes.discard()
                 running.discard(step)
                 self._loop.call_soon_threadsafe(self._step_ended.set)
+                self._loop.call_soon_threadsafe(self._order.changed.set)
                 _current.reset(outside)
 
     @contextmanager
@@ -168,32 +183,41 @@ class Steps:
 
         Raises Cancelled or RetryLater if the job must not begin a step.
         """
-        record = await self._find(step.name, step.thread)
-        if not (record or step.is_nested) and self.stops_between and self.stopping.is_set():
+        await self._read()
+        if record := self._stored.get(step.name):
+            await self._order.turn(Call(step.name))
+            return record
+        self._check_not_cancelled(step.name)
+        # A step that began during a WAIT could not commit.
+        if self._lease.has_wait_in_flight:
+            async with self._order.requests:
+                self._lease.check()
+        if self.stops_between and self.stopping.is_set() and not step.is_nested:
             self.has_stopped = True
             # A handler that retries every error at once must not block the event loop.
             await asyncio.sleep(0)
             raise RetryLater(0)
-        return record
-
-    async def _find(self, name: str, thread: int) -> Row | None:
-        self._order.note_call(thread)
-        if self._stored is None:
-            async with self._turn:
-                if self._stored is None:
-                    self._stored = await self._lease.steps()
-                    self._order.extend(self._stored)
-        self._lease.check()
-        record = self._stored.get(name)
-        if record and record["state"] != "waiting":
-            await self._order.turn(name, thread)
-            return record
-        self._check_not_cancelled(name)
-        # A step that began during a WAIT could not commit.
-        if self._lease.has_wait_in_flight:
-            async with self._turn:
-                self._lease.check()
         return None
+
+    async def _read(self) -> None:
+        """Reads the records of earlier runs, once."""
+        if not self._has_read:
+            async with self._order.requests:
+                if not self._has_read:
+                    self._note_earlier(await self._lease.steps())
+                    self._has_read = True
+        self._lease.check()
+
+    def _note_earlier(self, records: dict[str, Row]) -> None:
+        for name, record in records.items():
+            if record["state"] == "waiting":
+                self._skipped.append(name)
+                continue
+            self._stored[name] = record
+            if record["state"] != "done":
+                # The waits before a finished one may have lost against it.
+                self._skipped.clear()
+        self._order.extend(self._stored)
 
     async def store(self, step: Step, result: object) -> Any:
         """Commits a step with its writes, and returns its result as later runs will get it."""
@@ -203,13 +227,13 @@ class Steps:
         except (TypeError, ValueError) as error:
             self._lease.incurable.append(error)
             raise
-        async with self._turn:
+        async with self._order.requests:
             stored = await self._commit(step, text)
-        if step.is_nested and self._stored is not None:
-            self._order.extend([step.name])
+        self._order.extend([step.name])
+        if step.is_nested:
             self._stored[step.name] = {"state": "done", "result": loads(text)}
         if self._is_concurrent or not self._order.is_empty:
-            await self._order.turn(step.name, step.thread)
+            await self._order.turn(Call(step.name))
         return stored
 
     async def _commit(self, step: Step, text: str) -> Any:
@@ -220,26 +244,37 @@ class Steps:
             record = (await self._lease.steps()).get(step.name)
             if record and record["state"] == "done":
                 return record["result"]
+            is_too_large = error.code == "VALUE_TOO_LARGE" and error.reason != "USER_MAX_BYTES"
             # A request can also be too large to reach the check of its result.
-            if error.code == "VALUE_TOO_LARGE" or len(text) > RESULT_MAX_BYTES:
+            if is_too_large or len(text) > RESULT_MAX_BYTES:
                 self._lease.incurable.append(error)
             raise
         return loads(text)
 
-    async def signal(self, name: str, timeout: float | None, thread: int) -> Signal:
+    async def signal(self, name: str, timeout: float | None) -> Signal:
         """Returns the next signal of this name, or raises WaitTimeout or Waiting."""
         _check_name(name)
         options: dict[str, object] = {"signal": name}
         if timeout is not None and timeout != math.inf:
             options["timeout_ms"] = _milliseconds("timeout", timeout)
-        record = await self._wait(f"wait:{name}", options, thread)
+        record = await self._wait(f"wait:{name}", options)
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the signal {name!r} did not arrive in time")
         return Signal(record["result"], record["sender"])
 
-    async def sleep(self, seconds: float, thread: int) -> None:
+    async def sleep(self, seconds: float) -> None:
         """Returns if the sleep is over, and otherwise raises Waiting."""
-        await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)}, thread)
+        await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)})
+
+    def _warn_if_shared(self, name: str) -> None:
+        thread = threading.get_ident()
+        if self._threads.setdefault(name, thread) not in (thread, None):
+            self._threads[name] = None
+            log.warning(
+                "several threads call the step %r, and can get each other's results in a later "
+                "run; give each call its own name",
+                name,
+            )
 
     def _note_outcome(self, scope: _Scope, name: str, has_failed: bool) -> None:
         with self._names_lock:
@@ -250,40 +285,41 @@ class Steps:
         with self._names_lock:
             self._names -= {each for each in self._names.copy() if each.startswith(prefix)}
 
-    async def _wait(self, name: str, options: dict[str, object], thread: int) -> Row:
+    async def _wait(self, name: str, options: dict[str, object]) -> Row:
         scope = self._scope(name)
         # A run in which the failed step succeeds may skip this wait.
         prefix = "".join(f"{each}/" for each in scope.failed[-1:]) or scope.prefix
-        with self._named(prefix + name) as free:
-            if record := await self._find(free, thread):
-                return record
-            async with self._next_wait:
-                await self._lease.during_handler(self._until_only_waits_remain)
-                async with self._turn:
-                    self._check_handler()
-                    self._check_not_cancelled(free)
-                    if self.has_stopped:
-                        raise RetryLater(0)
-                    await self._end_skipped_wait()
-                    record = await self._lease.wait(free, options)
-                await self._order.turn(free, thread)
-                return record
+        caller = self._caller()
+        owner = caller.writes if caller else self._lease.writes
+        wait = Wait(self._take_name(prefix + name), options, self._order.round, owner)
+        try:
+            await self._read()
+            if wait.name in self._skipped:
+                self._skipped.remove(wait.name)
+            if wait.name not in self._stored:
+                self._check_not_cancelled(wait.name)
+            await self._order.turn(wait)
+            return self._stored[wait.name]
+        except BaseException as error:
+            # The loser of a race keeps its name, or the next wait would get its deadline.
+            if not (isinstance(error, asyncio.CancelledError) and wait.round < self._order.round):
+                self._names.discard(wait.name)
+            raise
 
-    async def _until_only_waits_remain(self) -> None:
-        """Returns when no step runs, and the handler has reacted to all results."""
-        while True:
-            await self._until_no_step_runs()
-            self._step_ended.clear()
-            was_empty = self._order.is_empty
-            await self._order.pause()
-            has_stepped = self._running or self._step_ended.is_set()
-            if was_empty and self._order.is_empty and not has_stepped:
-                return
-
-    async def _until_no_step_runs(self) -> None:
-        while self._running:
-            self._step_ended.clear()
-            await self._step_ended.wait()
+    async def _send_waits(self, waits: list[Wait]) -> None:
+        """Stores the result of one wait, or raises Waiting."""
+        self._check_handler()
+        self._check_not_cancelled(waits[0].name)
+        if self.has_stopped:
+            raise RetryLater(0)
+        # A skipped wait uses up its signal, which a later one would get. It keeps its stored
+        # signal and deadline, whatever the options are.
+        skipped = {name: {"timeout_ms": 0} for name in self._skipped}
+        record = await self._lease.wait(skipped | {each.name: each.options for each in waits})
+        if record["name"] in skipped:
+            self._skipped.clear()
+        self._stored[record["name"]] = record
+        self._order.extend([record["name"]])
 
     def _check_handler(self) -> None:
         self._lease.check()
@@ -294,20 +330,18 @@ class Steps:
         if self._lease.is_cancelled:
             raise Cancelled(f"the job was cancelled before {name!r}")
 
-    async def _end_skipped_wait(self) -> None:
-        """Lets a wait that this run has skipped use up its signal, which a later one would get."""
-        for name, record in (self._stored or {}).items():
-            if record["state"] == "waiting" and name not in self._names:
-                # A stored wait keeps its signal and its deadline, whatever the options are.
-                await self._lease.wait(name, {"timeout_ms": 0})
-
-    @contextmanager
-    def _named(self, name: str) -> Iterator[str]:
-        """Yields the first free one of `name`, `name#2` and so on. A failure frees it again."""
+    def _take_name(self, name: str) -> str:
+        """Returns the first free one of `name`, `name#2` and so on."""
         with self._names_lock:
             names = chain([name], (f"{name}#{n}" for n in count(2)))
             free = next(each for each in names if each not in self._names)
             self._names.add(free)
+        return free
+
+    @contextmanager
+    def _named(self, name: str) -> Iterator[str]:
+        """Yields a free name. A failure frees it again."""
+        free = self._take_name(name)
         try:
             yield free
         except BaseException:

@@ -13,7 +13,6 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import closing
-from threading import get_ident
 from typing import Any, Self, TypeVar, Unpack, overload
 
 from ._chunks import Chunk, Unset
@@ -22,7 +21,7 @@ from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, Message
 from ._live import Change, Query
 from ._loop import background, in_thread, wait
-from ._notify import Key
+from ._notify import JobStatus, Key
 from ._parts import ChatMessage
 from ._signals import stop_at_signals
 from ._sources import read_blocking
@@ -121,11 +120,11 @@ class Job(Message):
 
     def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
         """Same as `wait_for`, but returns the signal with its sender."""
-        return wait(self._steps.signal(name, timeout, get_ident()))
+        return wait(self._steps.signal(name, timeout))
 
     def sleep(self, seconds: float) -> None:
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
-        wait(self._steps.sleep(seconds, get_ident()))
+        wait(self._steps.sleep(seconds))
 
     def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.
@@ -296,6 +295,10 @@ class Client:
         A running handler sees `job.cancelled`, and has 10 s to commit what it has.
         """
         return wait(self._client.cancel(topic, key, user=user))
+
+    def jobs(self, topic: str, key: Key, *, user: str | None = None) -> list[JobStatus]:
+        """Returns the unfinished and the failed jobs of a key. See `signal` for `user`."""
+        return wait(self._client.jobs(topic, key, user=user))
 
     def follow(
         self, table: str, *, after: str | None = None, **query: Unpack[Query]

@@ -1,0 +1,50 @@
+"""The calls of steps and waits that have not returned yet."""
+
+import asyncio
+from collections.abc import Mapping
+
+from ._writes import Writes
+
+
+class Call:
+    """A call of the current task, by the name of its record."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        #: Set when the call is to return its result, or to raise `error`.
+        self.ended = asyncio.Event()
+        self.error: BaseException | None = None
+        self._task = asyncio.current_task()
+
+    def has_lost(self) -> bool:
+        """Returns true if the call is to get no result for now."""
+        return False
+
+    def ignore_failure(self) -> None:
+        """Keeps asyncio from logging the task's exception if the handler does not retrieve it."""
+        if self._task:
+            self._task.add_done_callback(lambda task: task.cancelled() or task.exception())
+
+
+class Wait(Call):
+    """A wait or a sleep. `owner` has the writes of the handler or the tool that has called it."""
+
+    def __init__(self, name: str, options: Mapping[str, object], round: int, owner: Writes) -> None:
+        super().__init__(name)
+        self.options = options
+        #: The number of results that the handler had got before this call.
+        self.round = round
+        self._owner = owner
+        self._was_awaited = self._is_awaited_directly()
+
+    def has_lost(self) -> bool:
+        """Returns true if its owner has ended, or has stopped awaiting it."""
+        is_awaited = self._is_awaited_directly()
+        self._was_awaited |= is_awaited
+        return self._owner.is_closed or (self._was_awaited and not is_awaited)
+
+    def _is_awaited_directly(self) -> bool:
+        # A task with further code must go on, because it can pass its result on in other ways.
+        function = getattr(self._task and self._task.get_coro(), "__qualname__", "")
+        # `asyncio.wait` removes its callback from the losers. No public method shows that.
+        return function.startswith("AsyncJob.") and bool(getattr(self._task, "_callbacks", None))

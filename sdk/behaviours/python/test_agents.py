@@ -100,7 +100,8 @@ def test_a_tool_has_its_own_steps_and_waits(alice, serve, caplog):
         keys.append(tool_call().idempotency_key)
         await job.step("reserve", lambda: job.write(TODO, [f"reserved {trip}"]))
         job.write(TODO, [f"booked {trip}"])
-        seat = await job.wait_for("seat")
+        # The loser stays pending, and must not hold the job up once the tool has ended.
+        seat = await next(asyncio.as_completed([job.wait_for("seat"), job.sleep(86400)]))
         if trip == "Oslo" and not ctx.tool_call_approved:
             raise ApprovalRequired
         return seat
@@ -216,3 +217,9 @@ def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):
     for text in ["too old", "forged", llm.url, "x" * 100_001]:
         assert text not in sent
     assert sent.count("cannot read") == len(others) + 1
+
+    alice.sql("UPDATE messages SET error = 'refused' WHERE reply_to = '6'")
+    alice.sql(insert.format("NULL"), ["7", "user", None, "Go on", None])
+    serve(create)
+    assert answer(alice)["body"] == "You said: Go on"
+    assert readable[0] not in str(llm("requests", "Go on"))

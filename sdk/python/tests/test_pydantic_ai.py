@@ -18,7 +18,7 @@ TABLES = {"messages": "messages", "tokens": "tokens"}
 
 class Cache(AbstractCapability):
     async def before_model_request(self, ctx, request_context):
-        raise SkipModelRequest(ModelResponse([TextPart("cached")]))
+        raise SkipModelRequest(ModelResponse([TextPart("cached")], finish_reason="length"))
 
 
 def deny_first(ctx, requests):
@@ -59,6 +59,8 @@ def test_the_hooks_and_settings_of_an_agent_apply(alice, ns, monkeypatch):
         "hidden": ["output-available", "end"],
         "structured": ["output-available"],
     }
+    cut = [row["ui_message"]["metadata"] for row in rows if "metadata" in row["ui_message"]]
+    assert cut == [{"finishReason": "length"}]
     stored = str([rows, alice.sql("SELECT * FROM tokens")])
     assert ("secret" in stored, "private" in stored) == (False, False)
 

@@ -53,14 +53,18 @@ async def conversation(
     sql = _EARLIER.format(table=qualified(table), count=count)
     history: list[ModelMessage] = []
     characters = 0
-    for row in await job.query(sql, [job.row["chat_id"], job.row["id"]]):
+    rows = await job.query(sql, [job.row["chat_id"], job.row["id"]])
+    # A file that the provider has refused must not fail all later questions too.
+    failed = {row["reply_to"] for row in rows if row["error"]}
+    for row in rows:
         is_answer = row["reply_to"] is not None or row["author"] in ("agent", "assistant")
         turns = list(_turns(row)) if is_answer else []
         characters += _characters(turns) if is_answer else len(_text(row))
         if characters > _HISTORY_MAX_CHARACTERS:
             break
         if not is_answer:
-            turns = [ModelRequest([UserPromptPart(await questions.content(row))])]
+            reader = _Questions(job, table, files=0) if row["id"] in failed else questions
+            turns = [ModelRequest([UserPromptPart(await reader.content(row))])]
         history[:0] = turns
     if history and isinstance(history[0], ModelResponse):
         history.insert(0, ModelRequest([UserPromptPart("(Earlier messages are not shown.)")]))
@@ -70,10 +74,10 @@ async def conversation(
 class _Questions:
     """Reads questions with their files. Those that it reads first get the room for files."""
 
-    def __init__(self, job: AsyncJob, table: str) -> None:
+    def __init__(self, job: AsyncJob, table: str, files: int = _FILES_MAX) -> None:
         self._job = job
         self._table = table
-        self._files_left = _FILES_MAX
+        self._files_left = files
         self._bytes_left = _FILES_MAX_BYTES
 
     async def content(self, row: Row) -> list[UserContent]:

@@ -20,6 +20,9 @@ from ._answer import Answer, revised
 
 OpenStream: TypeAlias = Callable[[], AbstractAsyncContextManager[AgentStream[Any, Any]]]
 
+# The AI SDK's names of the reasons for which a provider cuts a response short.
+_CUT: dict[str | None, str] = {"length": "length", "content_filter": "content-filter"}
+
 
 class ModelSteps:
     """The calls of the model in one run."""
@@ -97,6 +100,8 @@ class ModelSteps:
         dumped = VercelAIAdapter.dump_messages(responses)
         parts = [to_chunk(part) for each in dumped for part in each.parts]
         message = revised(self._answer.message)
+        if responses and (reason := _CUT.get(responses[0].finish_reason)):
+            message["metadata"] = {"finishReason": reason}
         return message | {"parts": [*message["parts"], {"type": "step-start"}, *parts]}
 
 

@@ -1,5 +1,6 @@
 """Runs each call of a tool as a step, and stores its approval before it runs."""
 
+import asyncio
 import logging
 import re
 from collections import Counter
@@ -126,8 +127,8 @@ class ToolSteps:
         name = self._name(calls[0]).removeprefix("tool:")
         await answer.add(f"ask:{name}", requests)
         results, responses = DeferredToolResults(), []
-        for call_id, approval_id in ids.items():
-            response = await self._response(approval_id)
+        received = await asyncio.gather(*map(self._response, ids.values()))
+        for call_id, response in zip(ids, received, strict=True):
             responses.append({"type": "tool-approval-response", "toolCallId": call_id} | response)
             denial = ToolDenied(response.get("reason") or ToolDenied().message)
             results.approvals[call_id] = True if response["approved"] else denial
@@ -178,6 +179,8 @@ class ToolSteps:
         except (Cancelled, LeaseLost, Reject, RetryLater):
             raise
         except Exception as error:
+            if is_transient(error):
+                raise
             return self._failure(call, error)
         finally:
             _current.reset(outside)

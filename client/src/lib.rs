@@ -52,7 +52,10 @@ pub use released::file::FileReference;
 pub use released::{ErrorCode, SqlState};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
-pub use worker::{Failure, Job, JobWrite, Signal, TokenWriter, WaitError, Worker, WorkerOptions};
+pub use worker::{
+    Failure, Job, JobState, JobStatus, JobWrite, Signal, TokenWriter, WaitError, Worker,
+    WorkerOptions,
+};
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! What a handler gets: one message, and the means to answer it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use api::sql::DataType;
 use api::topics::Op;
@@ -85,6 +85,22 @@ impl Job {
             streams,
             steps,
         })
+    }
+
+    /// Returns the partition of the message.
+    pub fn partition(&self) -> u32 {
+        self.lease.message.partition_id
+    }
+
+    /// Returns the offset of the message in its partition.
+    pub fn offset(&self) -> u64 {
+        self.lease.message.offset
+    }
+
+    /// Returns the time of the message, which is the same in each attempt.
+    pub fn timestamp(&self) -> SystemTime {
+        let ms = u64::try_from(self.lease.message.timestamp_ms).unwrap_or(0);
+        SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
     }
 
     /// Returns the row as a type of the caller.
@@ -199,6 +215,11 @@ impl Job {
     /// the steps are first polled. The writes of a task that `work` spawns are not part of the
     /// step. If the step is dropped after `work` has ended, it can still commit.
     ///
+    /// Steps and waits that are awaited together return in their stored order, so a race has the
+    /// same winner in each run. `select!` polls in a random order, and needs `biased;` if two of
+    /// its calls have the same name. `try_join!` drops the siblings of a failed step, while `join!`
+    /// lets them commit.
+    ///
     /// ```no_run
     /// # async fn model() -> std::io::Result<String> { Ok(String::new()) }
     /// async fn answer(job: client::Job) -> Result<(), client::Failure> {
@@ -217,6 +238,8 @@ impl Job {
     /// # Errors
     /// The failure of `work` or of its commit. Its writes are then discarded, and its name is free
     /// again. A step also fails inside another step, and in a cancelled job unless it is stored.
+    /// If the handler returns the error of a result that is too large or not JSON, a group with
+    /// `dead_letter` or `max_deliveries` gives the message up at once.
     pub async fn step<T: Serialize + DeserializeOwned>(
         &self,
         name: &str,
@@ -230,8 +253,10 @@ impl Job {
     ///
     /// It first lets running steps finish. If the signal has not come yet, the worker then drops
     /// the handler and discards its writes outside of steps. That costs no attempt. After the
-    /// signal or the timeout, the handler runs again from the top. A job thus has one wait at a
-    /// time.
+    /// signal or the timeout, the handler runs again from the top.
+    ///
+    /// Of several waits, the one whose signal or deadline came first returns first. A wait that is
+    /// dropped or no longer polled uses no signal.
     pub async fn wait_for<T: DeserializeOwned>(
         &self,
         name: &str,
@@ -250,6 +275,8 @@ impl Job {
     }
 
     /// Like [`Job::wait_for`], but waits only for the time to pass. It works in every group.
+    ///
+    /// Sleeps are numbered like [steps](Job::step), so a `select!` over two needs `biased;`.
     pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
         self.steps.sleep(time).await
     }

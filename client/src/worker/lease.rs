@@ -1,6 +1,6 @@
 //! The requests that lease a message, keep it, and return it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
@@ -62,6 +62,7 @@ pub struct Group {
 pub struct Message {
     pub partition_id: u32,
     pub offset: u64,
+    pub timestamp_ms: i64,
     /// Not yet parsed, so that a payload which a [`Value`] cannot hold fails only its own job.
     pub payload: Box<RawValue>,
     pub key: Option<String>,
@@ -139,6 +140,7 @@ impl Group {
             is_cancelled: watch::Sender::new(false),
             may_wait: AtomicBool::new(false),
             token_rows: AtomicU32::new(0),
+            incurable: Mutex::default(),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             lost: Notify::new(),
@@ -183,6 +185,8 @@ pub struct Lease {
     pub may_wait: AtomicBool,
     /// The next `n` in ordinary tables, whose key need not include the question.
     pub token_rows: AtomicU32,
+    /// The texts of the errors that each attempt would get again.
+    incurable: Mutex<HashSet<String>>,
     /// The number of successful extensions.
     extensions: AtomicU32,
     /// True if the lease is no longer extended.
@@ -256,6 +260,13 @@ impl Lease {
         }
     }
 
+    /// Notes that no further attempt is useful if this failure ends the handler.
+    pub fn note_incurable(&self, failure: &Failure) {
+        if let Failure::Error(text) = failure {
+            lock(&self.incurable).insert(text.clone());
+        }
+    }
+
     /// Ends the handler, and commits none of its writes.
     pub fn lose(&self) {
         self.discard_writes();
@@ -309,8 +320,15 @@ impl Lease {
                 let seconds = 2_u64.saturating_pow(self.message.deliveries.saturating_sub(1));
                 let delay_ms = seconds.min(BACKOFF_MAX_SECONDS) * 1_000;
                 // If the options are unknown, a needless delay is better than a busy loop.
-                let needs_delay = self.retries_without_end().await.unwrap_or(true);
-                body.request.delay_ms = needs_delay.then_some(delay_ms);
+                let options = self.group_options().await.unwrap_or_default();
+                let is_set = |name: &str| options[name].as_u64().is_some_and(|value| value > 0);
+                // Any other group keeps the message until the code is repaired.
+                let gives_up = is_set("max_deliveries") || options["dead_letter"].is_string();
+                if gives_up && lock(&self.incurable).iter().any(|part| text.contains(part)) {
+                    body.reject = Some(true);
+                } else if !is_set("backoff_ms") && !is_set("max_deliveries") {
+                    body.request.delay_ms = Some(delay_ms);
+                }
                 body.error = shortened(text);
             }
         }
@@ -342,8 +360,8 @@ impl Lease {
         statement(self.message.user.as_deref(), sql, params)
     }
 
-    /// Returns true if the group has neither a backoff nor a limit on attempts.
-    async fn retries_without_end(&self) -> Result<bool, Error> {
+    /// Returns the options of the group as a JSON object.
+    async fn group_options(&self) -> Result<Value, Error> {
         let sql = "SELECT options FROM system.consumer_groups \
                    WHERE topic_id = $1 AND group_id = $2 LIMIT 1";
         let names = [&self.group.topic, &self.group.name].map(|name| name.as_str().into());
@@ -352,9 +370,7 @@ impl Lease {
             .await?;
         let rows = found.results.into_iter().filter_map(|result| result.rows);
         let cell = rows.flatten().flatten().next().unwrap_or_default();
-        let options: Value = cell.as_str().unwrap_or("").parse().unwrap_or_default();
-        let is_set = |name: &str| options[name].as_u64().is_some_and(|value| value > 0);
-        Ok(!is_set("backoff_ms") && !is_set("max_deliveries"))
+        Ok(cell.as_str().unwrap_or("").parse().unwrap_or_default())
     }
 
     /// A node that is cut off must not use up the lease, so this leaves time to try another one.

@@ -10,6 +10,7 @@ mod places;
 mod results;
 mod sender;
 mod signals;
+mod status;
 mod steps;
 mod tokens;
 mod write;
@@ -26,6 +27,7 @@ pub use self::failure::Failure;
 pub use self::job::Job;
 use self::lease::Group;
 use self::places::{Phase, Places};
+pub use self::status::{JobState, JobStatus};
 pub use self::steps::{Signal, WaitError};
 pub use self::tokens::TokenWriter;
 pub use self::write::JobWrite;
@@ -77,6 +79,7 @@ impl Default for WorkerOptions {
 pub struct Worker {
     group: Arc<Group>,
     options: WorkerOptions,
+    stops_between_steps: bool,
 }
 
 impl Client {
@@ -86,11 +89,21 @@ impl Client {
         Worker {
             group: Arc::new(group),
             options,
+            stops_between_steps: false,
         }
     }
 }
 
 impl Worker {
+    /// With `true`, a worker that was told to stop begins no new [step](Job::step). It lets the
+    /// running steps commit, drops the handler, and returns the message, which costs no attempt.
+    /// Default: `false`.
+    #[must_use]
+    pub fn stop_between_steps(mut self, stops: bool) -> Worker {
+        self.stops_between_steps = stops;
+        self
+    }
+
     /// Works until SIGTERM or SIGINT, see [`Worker::run_until`]. A second signal ends the grace
     /// time.
     #[cfg(unix)]
@@ -148,7 +161,13 @@ impl Worker {
             return Err(Error::Configuration(message.into()));
         }
         let group = Arc::clone(&self.group);
-        let places = Places::new(group, handler, options.timeout_seconds, until_idle);
+        let places = Places::new(
+            group,
+            handler,
+            options.timeout_seconds,
+            until_idle,
+            self.stops_between_steps,
+        );
         let mut tasks = JoinSet::new();
         for _ in 0..options.concurrency {
             tasks.spawn(Arc::clone(&places).work());

@@ -28,6 +28,8 @@ const POLLS_MAX: usize = 4;
 const POLL_SECONDS: u64 = 2;
 /// Time that a commit still gets when the worker is out of time.
 const LAST_COMMIT: Duration = Duration::from_secs(1);
+/// Time in which the steps of a failed handler can still commit. Then the message is returned.
+const SIBLINGS_MAX: Duration = Duration::from_secs(60);
 /// Returns a message that the worker has no time for.
 const GIVE_BACK: Failure = Failure::RetryLater(Duration::ZERO);
 
@@ -46,6 +48,7 @@ pub struct Places<H> {
     cancels: Cancels,
     timeout_seconds: Option<u64>,
     until_idle: bool,
+    stops_between_steps: bool,
     polls: Semaphore,
     phase: watch::Sender<Phase>,
     /// Each place with a message holds a receiver.
@@ -71,6 +74,7 @@ where
         handler: H,
         timeout_seconds: Option<u64>,
         until_idle: bool,
+        stops_between_steps: bool,
     ) -> Arc<Places<H>> {
         Arc::new(Places {
             cancels: Cancels::start(Arc::clone(&group)),
@@ -79,6 +83,7 @@ where
             sender: TokenSender::start(),
             timeout_seconds,
             until_idle,
+            stops_between_steps,
             // An empty poll shows that the worker is idle only if no other one can lease a message.
             polls: Semaphore::new(if until_idle { 1 } else { POLLS_MAX }),
             phase: watch::Sender::new(Phase::Working),
@@ -172,22 +177,39 @@ where
         // The handler may drop its job before it ends.
         let streams = Arc::new(Streams::new(self.sender.clone()));
         let steps = Arc::new(Steps::new(Arc::clone(lease), span.scope()));
-        let runs = steps.handler.subscribe();
-        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), steps).await?;
+        let (runs, _serves) = (steps.handler.subscribe(), steps.handler.subscribe());
+        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), Arc::clone(&steps)).await?;
         // A task turns a panic into an error, and cannot keep its place if it never ends.
-        let (mut task, places) = (JoinSet::new(), Arc::clone(self));
+        let (mut task, places, own_steps) = (JoinSet::new(), Arc::clone(self), Arc::clone(&steps));
         task.spawn(span.scope().run(async move {
             let _runs = runs;
-            (places.handler)(job).await
+            // Without the box, each enclosing future would hold a copy of a large handler.
+            own_steps.run_handler(Box::pin((places.handler)(job))).await
         }));
         let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
-        match timeout(Duration::from_secs(seconds), task.join_next()).await {
+        let is_stopping = || self.stops_between_steps && !self.is_working();
+        let mut serve = pin!(span.scope().run(steps.serve(is_stopping)));
+        let ended = tokio::select! {
+            biased;
+            ended = timeout(Duration::from_secs(seconds), task.join_next()) => ended,
+            () = &mut serve => return Err(GIVE_BACK),
+        };
+        let outcome = match ended {
             Ok(Some(Ok(outcome))) => outcome,
             Ok(Some(Err(error))) if error.is_panic() => Err(panicked(error.into_panic())),
             // The runtime is shutting down.
-            Ok(_) => Err(GIVE_BACK),
-            Err(_) => Err(format!("the handler timed out after {seconds} s").into()),
+            Ok(_) => return Err(GIVE_BACK),
+            Err(_) => return Err(format!("the handler timed out after {seconds} s").into()),
+        };
+        if outcome.is_err() {
+            steps.fail();
+            // A step that does not commit in time runs again in the next attempt.
+            tokio::select! {
+                _ = timeout(SIBLINGS_MAX, serve) => {}
+                () = self.out_of_time() => {}
+            }
         }
+        outcome
     }
 
     /// Commits or releases a message. Returns the next one if the commit has leased it.

@@ -9,7 +9,7 @@ pub fn rows(mut response: SqlResponse) -> Vec<Vec<Value>> {
     rows.unwrap_or_default()
 }
 
-/// Returns the number in a BIGINT cell, unless it is negative.
+/// Returns the number in an INT or BIGINT cell, unless it is negative.
 pub fn number(cell: &Value) -> Option<u64> {
-    cell.as_str()?.parse().ok()
+    cell.as_u64().or_else(|| cell.as_str()?.parse().ok())
 }

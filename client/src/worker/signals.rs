@@ -1,13 +1,14 @@
-//! Sends signals and cancels to the messages of a key.
+//! Sends signals and cancels to the messages of a key, and reads their states.
 
 use api::SqlRequest;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::results::{number, rows};
+use super::status::JobStatus;
 use super::write::qualified;
 use crate::topics::once;
-use crate::{Client, Error, UnknownCause};
+use crate::{Client, Error, RequestOptions, UnknownCause};
 
 impl Client {
     /// Sends a signal to the oldest unfinished message of a key, in each group with
@@ -46,17 +47,32 @@ impl Client {
         self.notify(sql, params, user).await
     }
 
+    /// Returns the unfinished and the failed jobs of a key. Those that are done or cancelled are
+    /// left out. `key`, `user` and the groups that it reaches are as for [`Client::signal`].
+    pub async fn jobs(
+        &self,
+        topic: &str,
+        key: impl Serialize,
+        user: Option<&str>,
+    ) -> Result<Vec<JobStatus>, Error> {
+        let sql = format!("SHOW JOBS {} KEY $1", qualified(topic));
+        let request = for_user(sql, vec![key_text(key)?.into()], user);
+        let response = self.execute(&request, &RequestOptions::read()).await?;
+        let rows = rows(response.body);
+        let jobs: Option<_> = rows.iter().map(|row| JobStatus::read(row)).collect();
+        jobs.ok_or(Error::Unknown(UnknownCause::Unreadable {
+            url: response.url,
+            reason: "it has a row that describes no job".into(),
+        }))
+    }
+
     async fn notify(
         &self,
-        mut sql: String,
-        mut params: Vec<Value>,
+        sql: String,
+        params: Vec<Value>,
         user: Option<&str>,
     ) -> Result<u64, Error> {
-        if let Some(user) = user {
-            params.push(user.into());
-            sql = format!("{sql} FOR USER ${}", params.len());
-        }
-        let request = SqlRequest::with_params(sql, params);
+        let request = for_user(sql, params, user);
         let response = self.execute(&request, &once()).await?;
         let count = rows(response.body).concat().first().and_then(number);
         count.ok_or(Error::Unknown(UnknownCause::Unreadable {
@@ -64,6 +80,15 @@ impl Client {
             reason: "it has no number of messages".into(),
         }))
     }
+}
+
+/// Returns the request for a statement, with FOR USER if there is a user.
+fn for_user(mut sql: String, mut params: Vec<Value>, user: Option<&str>) -> SqlRequest {
+    if let Some(user) = user {
+        params.push(user.into());
+        sql = format!("{sql} FOR USER ${}", params.len());
+    }
+    SqlRequest::with_params(sql, params)
 }
 
 /// Returns the message key that the server makes of this value.

@@ -1,8 +1,11 @@
 //! The behaviours of the Rust client.
 
+mod concurrent_steps;
+mod concurrent_waits;
 mod faults;
 mod handlers;
 mod in_memory;
+mod jobs;
 mod steps;
 mod traces;
 mod urls;

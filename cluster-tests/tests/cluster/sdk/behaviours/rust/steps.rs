@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::{ANSWERS, ATTACH, App, GROUP, Gate, REPLY, WAIT_MAX, file, id, start, until_cells};
 
 /// Returns a node whose group takes signals, and a client of Alice.
-async fn ordered() -> (App, Client) {
+pub async fn ordered() -> (App, Client) {
     let app = App::start(1).await;
     let alter = "ALTER CONSUMER GROUP 'agent' ON app.asked \
                  WITH (ordered_by_key = true, user_signals = true)";
@@ -21,20 +21,42 @@ async fn ordered() -> (App, Client) {
     (app, alice)
 }
 
-fn say(job: &Job, text: &str) {
+pub fn say(job: &Job, text: &str) {
     job.write(REPLY, vec![text.into()]);
 }
 
 /// A step's work, which writes this text and returns it.
-async fn said(job: &Job, text: &str) -> Result<String, Failure> {
+pub async fn said(job: &Job, text: &str) -> Result<String, Failure> {
     say(job, text);
     // This lets a concurrent step run.
     tokio::task::yield_now().await;
     Ok(text.to_owned())
 }
 
+/// Sends a signal to the job of a key.
+pub async fn signal(user: &Client, key: &str, name: &str, value: &str) {
+    let sent = user.signal("app.asked", key, name, value, None);
+    assert_eq!(sent.await.unwrap(), 1, "{key} has no job");
+}
+
+/// Waits for a text without a timeout.
+pub async fn text_of(job: &Job, signal: &str) -> Result<String, Failure> {
+    Ok(job.wait_for(signal, None).await?)
+}
+
+/// Runs a handler until no message is ready, and checks that it has not failed.
+pub async fn run<F: Future<Output = Result<(), Failure>> + Send + 'static>(
+    app: &App,
+    handler: impl Fn(Job) -> F + Send + Sync + 'static,
+) {
+    let worker = app.worker(|_| {});
+    let idle = timeout(WAIT_MAX, worker.run_until_idle(handler));
+    idle.await.unwrap().unwrap();
+    app.assert_dead(&[]).await;
+}
+
 /// Counts a call, and returns its number, from 1.
-fn count(calls: &AtomicU32) -> u32 {
+pub fn count(calls: &AtomicU32) -> u32 {
     calls.fetch_add(1, Ordering::Relaxed) + 1
 }
 

@@ -1,0 +1,213 @@
+//! The stored steps and waits of a message, and the statements that read and write them.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use api::SqlRequest;
+use api::workers::SqlStatement;
+use released::{ErrorCode, SqlState};
+use serde_json::Value;
+
+use crate::trace::Span;
+use crate::worker::commit::commit;
+use crate::worker::failure::Failure;
+use crate::worker::lease::Lease;
+use crate::worker::results::rows;
+use crate::worker::write::Write;
+use crate::{Error, RequestOptions};
+
+const DONE: &str = "done";
+pub const TIMED_OUT: &str = "timed_out";
+pub const WAITING: &str = "waiting";
+/// The server refuses a larger result of a step.
+const RESULT_MAX_BYTES: usize = 1024 * 1024;
+
+/// A stored step or wait.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Record {
+    pub name: String,
+    pub state: String,
+    /// JSON text.
+    pub result: String,
+    pub sender: String,
+}
+
+/// The records that a run knows.
+#[derive(Debug, Default)]
+pub struct Records {
+    /// Each record with its position in the stored order.
+    by_name: HashMap<String, (usize, Record)>,
+    next_position: usize,
+    /// The waits that have ended the previous run, until a wait finishes.
+    pub undecided: Vec<String>,
+}
+
+impl Records {
+    /// Reads the records of earlier runs.
+    pub async fn read(lease: &Lease) -> Result<Records, Error> {
+        let mut records = Records::default();
+        for record in run(lease, lease.own("SHOW STEPS"), &RequestOptions::read()).await? {
+            records.push(record);
+        }
+        Ok(records)
+    }
+
+    /// Adds the record that was stored last.
+    pub fn push(&mut self, record: Record) {
+        match record.state.as_str() {
+            DONE => {}
+            WAITING => self.undecided.push(record.name.clone()),
+            _ => self.undecided.clear(),
+        }
+        self.by_name
+            .insert(record.name.clone(), (self.next_position, record));
+        self.next_position += 1;
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.by_name.contains_key(name)
+    }
+
+    /// Returns the position and the record of a finished step or wait.
+    pub fn finished(&self, name: &str, is_wait: bool) -> Option<&(usize, Record)> {
+        self.by_name.get(name).filter(|(_, record)| match is_wait {
+            true => record.state != WAITING,
+            false => record.state == DONE,
+        })
+    }
+}
+
+/// The outcome of a step's work, which is not stored yet.
+#[derive(Debug)]
+pub struct Commit {
+    /// JSON text.
+    pub result: String,
+    pub writes: Vec<Write>,
+    pub span: Span,
+}
+
+/// Commits a step with its writes, and returns its record.
+pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, Error> {
+    let Commit {
+        result,
+        writes,
+        span,
+    } = step;
+    let (is_too_large, has_writes) = (result.len() > RESULT_MAX_BYTES, !writes.is_empty());
+    let params = vec![name.as_str().into(), result.as_str().into()];
+    let step = lease.own_with("STEP", " NAME $2 RESULT $3", params);
+    let Err(error) = commit(lease, step, writes, false).await else {
+        return Ok(Record {
+            name,
+            state: DONE.to_owned(),
+            result,
+            sender: String::new(),
+        });
+    };
+    // A try whose response was lost may have committed.
+    let records = Records::read(lease).await.unwrap_or_default();
+    if let Some((_, record)) = records.finished(&name, false) {
+        return Ok(record.clone());
+    }
+    let text = format!("the commit of the step `{name}` failed: {error}");
+    let failure = Failure::Error(text.clone());
+    lease.fail_span(&span, &failure);
+    // Writes can exceed a quota, which has the same code but can be cured.
+    if is_too_large || (error.code() == Some(ErrorCode::ValueTooLarge) && !has_writes) {
+        lease.note_incurable(&failure);
+    }
+    Err(Error::Configuration(text))
+}
+
+/// The events that end a wait.
+#[derive(Clone, Debug)]
+pub struct WaitOptions {
+    pub signal: Option<String>,
+    pub timeout: Option<Duration>,
+}
+
+impl WaitOptions {
+    pub fn of_sleep(time: Duration) -> WaitOptions {
+        WaitOptions {
+            signal: None,
+            timeout: Some(time),
+        }
+    }
+}
+
+/// One of the waits in a WAIT.
+pub struct Wait {
+    pub name: String,
+    pub options: WaitOptions,
+    /// True if an earlier run has stored it.
+    pub has_begun: bool,
+}
+
+/// Returns the record of the wait that has finished first, or else one that is still waiting.
+pub async fn wait(lease: &Lease, waits: &[Wait]) -> Result<Record, Error> {
+    match send_waits(lease, waits).await {
+        Err(error) if waits.len() > 1 && needs_upgrade(&error) => {
+            let at = waits.iter().position(|wait| wait.has_begun).unwrap_or(0);
+            send_waits(lease, &waits[at..=at]).await
+        }
+        sent => sent,
+    }
+}
+
+/// Returns true for the errors of a cluster in which a node takes only one wait at a time.
+fn needs_upgrade(error: &Error) -> bool {
+    let state = error.received().and_then(|error| error.sqlstate.as_deref());
+    state.and_then(SqlState::from_str_opt) == Some(SqlState::SyntaxError)
+        || error.code() == Some(ErrorCode::Conflict)
+}
+
+async fn send_waits(lease: &Lease, waits: &[Wait]) -> Result<Record, Error> {
+    let (mut clauses, mut params) = (Vec::new(), Vec::new());
+    let mut bind = |value: Value| {
+        params.push(value);
+        format!("${}", params.len() + 1)
+    };
+    for Wait { name, options, .. } in waits {
+        let name = bind(name.as_str().into());
+        let signal = bind(options.signal.clone().into());
+        let timeout = bind(options.timeout.map(milliseconds).into());
+        clauses.push(format!(
+            " NAME {name} WITH (signal = {signal}, timeout_ms = {timeout})"
+        ));
+    }
+    let wait = lease.own_with("WAIT", &clauses.join(","), params);
+    // A repeated WAIT has no further effect.
+    let repeatable = RequestOptions::read().timeout(lease.short_timeout());
+    let record = run(lease, wait, &repeatable).await?.pop();
+    record.ok_or_else(|| Error::Configuration("the server has returned no record of a wait".into()))
+}
+
+fn milliseconds(time: Duration) -> i64 {
+    i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX)
+}
+
+/// Runs a statement that returns records.
+async fn run(
+    lease: &Lease,
+    statement: SqlStatement,
+    options: &RequestOptions,
+) -> Result<Vec<Record>, Error> {
+    let request = SqlRequest {
+        params: statement.params,
+        ..SqlRequest::new(statement.sql)
+    };
+    let client = &lease.group.client;
+    let response = lease.repeat(|| client.execute(&request, options)).await;
+    let response = response.inspect_err(|error| lease.note(error))?;
+    let record = |row: Vec<Value>| {
+        let text = |column: usize| row.get(column).and_then(Value::as_str).map(str::to_owned);
+        Some(Record {
+            name: text(0)?,
+            state: text(1)?,
+            result: text(2).unwrap_or_else(|| "null".to_owned()),
+            sender: text(3).unwrap_or_default(),
+        })
+    };
+    Ok(rows(response.body).into_iter().filter_map(record).collect())
+}

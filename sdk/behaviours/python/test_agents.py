@@ -177,6 +177,24 @@ def test_the_last_attempt_of_an_agent_stores_its_error(root, alice, ns, llm, ser
     assert todos(alice) == ["400", "cut", "endless", "endless"]
 
 
+def test_an_agent_reads_a_shared_chat_as_the_writer(root, alice, ns, llm, serve):
+    root.sql(f"""
+        CREATE TABLE posts (
+          id TEXT PRIMARY KEY, chat_id TEXT, author TEXT, body TEXT, reply_to TEXT, error TEXT,
+          stopped BOOLEAN, ui_message JSON, owner TEXT DEFAULT current_user);
+        CREATE TABLE words (question TEXT, attempt TEXT, n INT, text TEXT, chunks TEXT,
+          PRIMARY KEY (question, attempt, n));
+        ALTER TABLE posts ENABLE ROW LEVEL SECURITY;
+        GRANT SELECT, INSERT ON posts TO ROLE user;
+        CREATE POLICY own ON posts USING (owner = current_user);
+        INSERT INTO posts (id, chat_id, author, body) VALUES ('1', 'c', 'user', 'a secret');
+        ALTER TOPIC {ns}.questions ADD SOURCE posts ON INSERT WHERE author = 'user'""")
+    alice.sql("INSERT INTO posts (id, chat_id, author, body) VALUES ('2', 'c', 'user', 'Tell')")
+    serve(lambda model: chat_agent(Agent(model), tables={"messages": "posts", "tokens": "words"}))
+    [request] = llm("requests", "Tell")
+    assert "a secret" not in str(request)
+
+
 def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):
     def create(model):
         async def agent(job):

@@ -53,7 +53,7 @@ async def conversation(
     sql = _EARLIER.format(table=qualified(table), count=count)
     history: list[ModelMessage] = []
     characters = 0
-    rows = await job.query(sql, [job.row["chat_id"], job.row["id"]])
+    rows = await job.query(sql, [job.row["chat_id"], job.row["id"]], as_user=job.user or job.writer)
     # A file that the provider has refused must not fail all later questions too.
     failed = {row["reply_to"] for row in rows if row["error"]}
     for row in rows:

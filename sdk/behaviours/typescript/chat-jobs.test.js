@@ -95,3 +95,22 @@ describe("the jobs of chats", { concurrency: 3, timeout: 90_000 }, () => {
     });
   }
 });
+
+test("a_chat_waits_for_a_job_that_has_passed_its_work_on", async (t) => {
+  const { root, alice } = await setUp();
+  const passed = gate();
+  work(t, root, (job) => passed.open(job.row.id));
+  // The chat counts its silence in timers of one second, and polls at least every fifth.
+  const { setTimeout: start } = globalThis;
+  t.mock.method(globalThis, "setTimeout", (action, ms, ...rest) =>
+    start(action, ms === 1000 && rest[0] === true ? 1 : ms, ...rest),
+  );
+  const polls = t.mock.method(alice, "jobs");
+  const { chat } = await load(alice);
+  const sending = chat.sendMessage({ text: "one" });
+  const question = await passed;
+  await until(() => chat.error || polls.mock.callCount() > 40);
+  await alice.sql(REPLY, [question, null]);
+  await sending;
+  assert.deepEqual([chat.error, outline(chat)], [undefined, ["yes"]]);
+});

@@ -343,9 +343,30 @@ test("the_body_of_a_request_reaches_the_worker", async (t) => {
   await chat.regenerate();
   await chat.sendMessage({ text: "b" });
   assert.deepEqual(texts(chat), ["a", "dry", "b", "none"]);
-  await chat.regenerate({ body: { tone: "é".repeat(2 ** 15) } });
-  assert.match(chat.error.message, /65547 bytes, more than 65536/);
-  assert.equal((await load(alice)).chat.messages.length, 4);
+});
+
+test("the_body_of_a_request_reaches_the_worker (or the reason why it cannot)", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  const warn = t.mock.method(console, "warn", () => {});
+  answerWith(t, root, ({ row }) => [row.ui_message?.bodyError ?? "fine"]);
+  const { chat } = await load(alice);
+  const [large, cycle] = [{ tone: "é".repeat(2 ** 15) }, {}];
+  cycle.self = cycle;
+  async function check(sending, answer) {
+    await sending;
+    assert.ifError(chat.error);
+    assert.match(texts(chat).at(-1), answer);
+  }
+  const send = (body) => chat.sendMessage({ text: "a" }, { body });
+  await check(send({ odd: ["\0", 1n, NaN, String] }), /fine/);
+  await check(send({ cut: "😀".slice(0, 1) }), /fine/);
+  await check(send(large), /65547 bytes, more than 65536/);
+  await check(chat.regenerate(), /65547 bytes/);
+  await check(send(cycle), /not JSON/);
+  await check(chat.regenerate({ body: {} }), /fine/);
+  await root.sql("ALTER TABLE messages DROP COLUMN ui_message");
+  await check(send(large), /fine/);
+  assert.equal(warn.mock.callCount(), 2);
 });
 
 test("an_unknown_outcome_is_not_shown_as_denied", async (t) => {

@@ -4,7 +4,13 @@ import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
 import type { TokenRow } from "./answers.js";
 import { dataUrls } from "./chat/files.js";
-import { completeAnswers, messageWithFile, questionOf, toQuestion } from "./chat/messages.js";
+import {
+  bodyFields,
+  completeAnswers,
+  messageWithFile,
+  questionOf,
+  toQuestion,
+} from "./chat/messages.js";
 import { Activity, mirror, type Snapshot, type WatchOptions } from "./chat/mirror.js";
 import { writeAnswer, type AnswerSource } from "./chat/stream.js";
 import {
@@ -19,11 +25,9 @@ import {
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
-import { tried } from "./failure.js";
 import { checked, FUNCTION, NUMBER } from "./options.js";
 import { approvals, responded, type Approval } from "./parts.js";
 import { notify } from "./platform.js";
-import { json } from "./values.js";
 import { abortable } from "./waiting.js";
 
 export { chatAgent } from "./agent/agent.js";
@@ -229,9 +233,9 @@ export class DuetChatTransport implements Transport {
       const isUnchanged = earlier !== undefined && trigger === "regenerate-message";
       const hadPart = earlier !== undefined && this.#hasPart.get(earlier.id) === true;
       const form = { hasMessages: table.hasMessages, isUnchanged, hadPart };
-      const given = tried(() => json(options.body)) ? options.body : undefined;
-      const body = given ?? (isUnchanged ? earlier.ui_message?.body : undefined);
-      const content = await toQuestion({ ...asked, body }, earlier, form);
+      const kept = isUnchanged ? earlier.ui_message : undefined;
+      const fields = table.hasMessages ? bodyFields(options.body, kept) : {};
+      const content = await toQuestion({ ...asked, ...fields }, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
       if (earlier) {
         const waiting = await table.waiting();

@@ -10,6 +10,8 @@ export interface ChatMessage {
   unfinished?: number;
   /** In a stored question, the `body` of the request of `useChat`. */
   body?: unknown;
+  /** In its place, the reason why it could not be stored. */
+  bodyError?: string;
   /** In a stopped question, true if its job was still waiting for an approval. */
   unapproved?: boolean;
 }

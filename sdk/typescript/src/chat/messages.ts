@@ -2,6 +2,7 @@
 
 import type { UIMessage } from "ai";
 
+import { tried } from "../failure.js";
 import {
   abandoned,
   defined,
@@ -19,7 +20,7 @@ const ANSWER = "-answer";
 const FILE = "duet-file:";
 /** The number of messages before a question in which missing parts are looked for. */
 const COMPLETED_MESSAGES = 20;
-/** A request with a larger `body`, as JSON, fails before it changes anything. */
+/** A larger `body` of a request, as JSON, is not stored. */
 const BODY_MAX_BYTES = 64 * 1024;
 
 /** The id is the same in every replay, so that `useChat` replaces the message. */
@@ -85,6 +86,21 @@ function without(files: Part[], others: Part[]): Part[] {
 }
 
 /**
+ * Returns the fields of a question for the `body` of its request, or else those of `kept`. No body
+ * fails a request, because a page may pass one that its worker does not need.
+ */
+export function bodyFields(body: unknown, kept?: ChatMessage | null): Partial<ChatMessage> {
+  if (body == null) return defined({ body: kept?.body, bodyError: kept?.bodyError });
+  const text = tried(() => json(body));
+  const { size } = new Blob([text ?? ""]);
+  if (text && size <= BODY_MAX_BYTES) return { body };
+  const problem = text ? `has ${size} bytes, more than ${BODY_MAX_BYTES}` : "is not JSON";
+  const bodyError = `the body of the request ${problem}`;
+  console.warn(`duetdb: ${bodyError}, so the worker does not get it`);
+  return { bodyError };
+}
+
+/**
  * Returns the columns of a question. Its first own file becomes the attachment, which is that of
  * `earlier` if the question still names it. With `hasMessages`, further files stay in the message.
  * A missing part removes the attachment only if the page `hadPart`, and so has left it out.
@@ -94,12 +110,7 @@ export async function toQuestion(
   earlier: MessageRow | undefined,
   { hasMessages, isUnchanged, hadPart }: Record<"hasMessages" | "isUnchanged" | "hadPart", boolean>,
 ): Promise<Question> {
-  const { parts, metadata, body = null } = asked;
-  const { size } = new Blob([json(body)]);
-  if (hasMessages && size > BODY_MAX_BYTES) {
-    const problem = `the body of the request has ${size} bytes, more than ${BODY_MAX_BYTES}`;
-    throw new RangeError(`${problem}; send large content as a file`);
-  }
+  const { parts, metadata } = asked;
   const files = parts.filter(({ type }) => type === "file");
   const stored = earlier?.attachment ?? null;
   const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;

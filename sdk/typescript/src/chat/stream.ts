@@ -26,11 +26,6 @@ const STEP_SECONDS = 1;
 const STOPPING_SECONDS = 3;
 /** A cancelled job runs for at most 10 s. A stopped chat does not wait for any other. */
 const CANCELLED_MAX_SECONDS = 12;
-/**
- * Without a timeout, a question that has no job fails after this time. Its group may not have read
- * it yet, or its job may have passed the work on.
- */
-const NO_JOB_SECONDS = 30;
 
 export interface AnswerSource {
   question: string;
@@ -142,8 +137,8 @@ function judged(source: AnswerSource, followed: Exchange, { last }: Silence): Ex
   });
   if (last.standing === "failed") return fail(JOB_FAILED);
   if (answer?.ui_message?.unfinished && last.seconds >= STOPPING_SECONDS) return fail(JOB_GONE);
-  const isOverdue = source.timeoutSeconds === Infinity && last.seconds >= NO_JOB_SECONDS;
-  return isOverdue ? fail(JOB_GONE) : followed;
+  // The group may not have read the question yet, or its job may have passed the work on.
+  return followed;
 }
 
 /**

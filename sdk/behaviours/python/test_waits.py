@@ -4,6 +4,7 @@ import asyncio
 import gc
 import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -97,6 +98,69 @@ def test_a_wait_that_has_lost_uses_no_signal(alice, converse, race):
     assert converse(during_a_later_wait, "ok", "pause") == [2, 1]
     assert converse(against_a_step) == "ended"
     assert converse(wrapped, "ok") == converse(awaited_again, "ok") == 1
+
+
+def test_a_wrapped_loser_does_not_end_the_run(root, converse):
+    async def answer(job):
+        async def wait(name):
+            return await job.wait_for(name)
+
+        winner = await first(wait("never"), wait("ok"), cancels=False)
+        # This is slow work of which the job knows nothing.
+        await asyncio.to_thread(root.sql, "SELECT pg_sleep(0.2)")
+        return [winner, await job.wait_for("again")]
+
+    assert converse(answer, "ok", "again") == [1, 2]
+
+
+def test_waits_get_their_signals_in_the_order_of_their_calls(converse):
+    async def answer(job):
+        async def second():
+            await job.step("a", list)
+            return await job.wait_for("x")
+
+        return await asyncio.gather(job.wait_for("x"), second())
+
+    assert converse(answer, "x", "x") == [1, 2]
+
+
+def test_a_cancelled_loser_gives_its_result_to_no_other_step(alice, converse):
+    async def answer(job):
+        results = []
+        for n in range(3):
+            tasks = [asyncio.create_task(job.step(name, partial(int, n))) for name in "ab"]
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            # The event loop stands still, so a commit that was sent arrives before the cancel.
+            alice.sql("DELETE FROM messages WHERE id = ''")
+            tasks[1].cancel()
+            await asyncio.wait(tasks)
+            results.append(await job.step("b", partial(str, n)))
+        runs.append(results)
+        await job.wait_for("ok")
+
+    runs = []
+    converse(answer, "ok")
+    assert runs == [["0", "1", "2"]] * 2
+
+
+@pytest.mark.parametrize("has_committed", [False, True])
+def test_a_begun_wait_keeps_its_name_after_a_race(converse, has_committed):
+    async def as_released(job):
+        await job.step("fast", list)
+        with suppress(ZeroDivisionError):
+            await job.step("slow", lambda: 1 / has_committed)
+
+    async def race(job):
+        slow = asyncio.create_task(job.step("slow", asyncio.Event().wait))
+        await first(slow, job.step("fast", list), cancels=True)
+        await asyncio.wait([slow])
+
+    async def answer(job):
+        await runs.pop(0)(job)
+        return await job.wait_for("ok")
+
+    runs = [as_released, race]
+    assert converse(answer, "ok") == 1
 
 
 @pytest.mark.parametrize(

@@ -91,6 +91,60 @@ describe("several waits", { concurrency: 3, timeout: 90_000 }, () => {
     );
   });
 
+  test("a_wrapped_loser_does_not_end_the_run", async () => {
+    const forms = {
+      awaited: async (it) => await it,
+      returned: async (it) => it,
+      derived: async (it) => await it.then(String),
+      nested: (it) => Promise.all([it]),
+    };
+    const { root, run } = await asked(...Object.keys(forms));
+    async function handler(job) {
+      const waits = [job.waitFor("never"), job.waitFor("ok")];
+      const winner = await Promise.race(waits.map(forms[job.key]));
+      // This is slow work of which the job knows nothing.
+      await root.sql("SELECT pg_sleep(0.8)");
+      await job.waitFor("again");
+      return winner;
+    }
+    assert.deepEqual(await run(handler, [["ok"], ["again"]]), Array(4).fill("ok"));
+  });
+
+  test("waits_get_their_signals_in_the_order_of_their_calls", async () => {
+    const { run } = await asked("together", "later");
+    async function handler(job) {
+      const wait = async () => await job.waitFor("x");
+      const both = [wait(), job.step("a", () => 1).then(wait)];
+      if (job.key === "later") {
+        both[0].catch(String);
+        await both[1];
+      }
+      return Promise.all(both);
+    }
+    assert.deepEqual(await run(handler, [["x=1"], ["x=2"]]), ["1,2", "1,2"]);
+  });
+
+  test("a_step_can_await_an_earlier_wait", async () => {
+    const forms = { plain: (it) => (it.catch(String), it), wrapped: async (it) => await it };
+    const { root, run } = await asked(...Object.keys(forms));
+    let calls = 0;
+    async function handler(job) {
+      const asking = job.step("ask", () => root.sql("SELECT 1").then(() => (calls += 1)));
+      const approval = forms[job.key](job.waitFor("ok"));
+      return (await Promise.all([asking, job.step("book", async () => await approval)]))[1];
+    }
+    assert.deepEqual([await run(handler, [["ok"]]), calls], [["ok", "ok"], 2]);
+  });
+
+  test("a_step_can_await_an_earlier_wait (in a race)", async () => {
+    const { run } = await asked(...ALL);
+    async function handler(job) {
+      const waits = [job.waitFor("ok"), job.sleep(600)];
+      return job.step("book", () => race(job, ...waits));
+    }
+    assert.deepEqual(await run(handler, [["ok"]]), Array(ALL.length).fill("ok"));
+  });
+
   test("several_waits_can_all_be_awaited", async () => {
     const forms = { plain: (it) => it, derived: (it) => it.then(String), async: async (it) => it };
     const { run } = await asked(...Object.keys(forms));

@@ -32,6 +32,8 @@ export class Demand {
   readonly uses: Use[] = [];
   /** Called at each use of the promise, or of one that is derived from it. */
   onUse = (): void => undefined;
+  /** The engine's function that resolves the promise. */
+  resolve: object | undefined;
   readonly #firstRound: number;
 
   constructor(readonly clock: { readonly round: number }) {
@@ -51,6 +53,15 @@ export class Demand {
 
   get hasLost(): boolean {
     return this.round < 0;
+  }
+
+  /** The functions that resolve the promise, and those that get its outcome. */
+  get resolvers(): object[] {
+    const later = this.uses.flatMap(({ next, settlers }) => [
+      ...settlers.slice(0, 1),
+      ...next.resolvers,
+    ]);
+    return this.resolve ? [this.resolve, ...later] : later;
   }
 
   /** Notes a use, and returns the demand for its outcome. */
@@ -84,7 +95,7 @@ export class Watched<T> extends Promise<T> {
   }
 
   constructor(source: Promise<T>, demand: Demand) {
-    super((resolve, reject) => void source.then(resolve, reject));
+    super((resolve, reject) => void source.then((demand.resolve = resolve), reject));
     this.#demand = demand;
     source.catch((error: unknown) => {
       if (isExpected(error)) void this.#subscribe(undefined, () => undefined);

@@ -1,5 +1,6 @@
 // The steps and waits of one run of a handler.
 
+import { frames } from "./awaiters.js";
 import { Demand, Watched } from "./demand.js";
 import { DuetError, LeaseLost, RetryLater, WaitTimeout } from "./errors.js";
 import type { Lease, Step, Wait } from "./lease.js";
@@ -35,7 +36,7 @@ class Scope {
   readonly failed = new Set<string>();
   /** The steps whose functions run or commit. */
   readonly running = new Set<Promise<unknown>>();
-  /** Without a storage, settles when all steps that have been called have returned. */
+  /** Settles when all steps that have been called have returned. */
   earlierSteps: Promise<unknown> | undefined;
 
   constructor(
@@ -61,7 +62,7 @@ export class Steps {
   #runningCalls = 0;
   readonly #names = new Set<string>();
   readonly #order = new Order();
-  readonly #root = this.#newScope();
+  readonly #root: Scope;
   #hasFinishedWait = false;
   /** The size of the results of all runs, once this one has needed it. */
   #resultBytes: number | undefined;
@@ -73,17 +74,23 @@ export class Steps {
     private readonly lease: Lease,
     /** Throws once the handler has ended, or the lease. */
     private readonly checkRunning: () => void,
-  ) {}
+  ) {
+    this.#root = this.#newScope();
+  }
 
   /** Calls a handler, so that its own writes can be told from those that have missed their step. */
   async runHandler(handler: () => unknown): Promise<unknown> {
     try {
-      return await (this.#storage ? this.#storage.run(this, handler) : handler());
+      return await frames.duetAwaitsScope(
+        this.#storage ? this.#storage.run(this, handler) : handler(),
+      );
     } catch (error) {
       this.#refusal = new LeaseLost("the handler has failed, so no step begins", "LEASE_LOST");
       expectRejection(this.#refusal);
       await this.#finishRunning(this.#root);
       throw error;
+    } finally {
+      this.#root.waits.close();
     }
   }
 
@@ -136,7 +143,7 @@ export class Steps {
       scope.running.add(running);
       return running.finally(() => scope.running.delete(running));
     });
-    if (!this.#storage) scope.earlierSteps = Promise.allSettled([earlier, step]);
+    scope.earlierSteps = Promise.allSettled([scope.earlierSteps, step]).then(() => undefined);
     return (await step).result;
   }
 
@@ -162,13 +169,18 @@ export class Steps {
     // A run in which the failed step succeeds may skip this wait.
     const failed = [...scope.failed].at(-1);
     const base = failed === undefined ? scope.prefix + name : `${failed}/${name}`;
+    const [{ earlierSteps }, owner] = [scope, this.#call];
+    const currentStep = (): Writes | undefined =>
+      this.#storage && this.#call !== owner ? this.#call?.writes : undefined;
     const add = (free: string): Promise<Step> =>
-      scope.waits.add({ name: free, signal, timeoutMs }, demand);
+      scope.waits.add({ name: free, signal, timeoutMs }, demand, { earlierSteps, currentStep });
     return this.#once(scope, base, demand, add);
   }
 
   #newScope(call?: Call): Scope {
-    const waits = new Waits(this.#order, (listed) => this.#send(listed, call));
+    const waits = new Waits(this.#order, this.lease.interrupted, (listed) =>
+      this.#send(listed, call),
+    );
     return new Scope(call ? `${call.name}/` : "", waits);
   }
 
@@ -227,6 +239,7 @@ export class Steps {
       this.#names.delete(name);
       throw error;
     } finally {
+      await scope.waits.beforeResult();
       this.#order.round += 1;
       scope.waits.release();
     }
@@ -288,9 +301,11 @@ export class Steps {
     this.#runningCalls += 1;
     let value;
     try {
-      value = await (this.#storage ? this.#storage.run(call, work) : work());
+      const frame = call.scope ? frames.duetAwaitsScope : frames.duetAwaitsStep;
+      value = await frame(this.#storage ? this.#storage.run(call, work) : work());
     } finally {
       if (call.scope) await this.#finishRunning(call.scope);
+      call.scope?.waits.close();
       this.#runningCalls -= 1;
       [call.writes.isClosed, this.#onlyCall] = [true, outer];
     }

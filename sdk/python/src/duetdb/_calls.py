@@ -6,6 +6,14 @@ from collections.abc import Mapping
 from ._writes import Writes
 
 
+def is_racing(task: asyncio.Task[object] | None) -> bool:
+    """Returns true if `asyncio.wait` or `as_completed` awaits a task that is not cancelled."""
+    # No public method shows their callbacks, `_on_completion` and `_handle_completion`.
+    callbacks = getattr(task, "_callbacks", None) or []
+    names = (getattr(callback, "__name__", "") for callback, _ in callbacks)
+    return bool(task and not task.cancelling()) and any(it.endswith("_completion") for it in names)
+
+
 class Call:
     """A call of the current task, by the name of its record."""
 
@@ -36,9 +44,16 @@ class Wait(Call):
         self.round = round
         self._owner = owner
         self._was_awaited = self._is_awaited_directly()
+        #: True if its task has been in a race, which it may have lost.
+        self.has_raced = is_racing(self._task)
+
+    def is_left(self) -> bool:
+        """Returns true if nothing awaits its task since the end of a race."""
+        return self.has_raced and not getattr(self._task, "_callbacks", None)
 
     def has_lost(self) -> bool:
         """Returns true if its owner has ended, or has stopped awaiting it."""
+        self.has_raced = self.has_raced or is_racing(self._task)
         is_awaited = self._is_awaited_directly()
         self._was_awaited |= is_awaited
         return self._owner.is_closed or (self._was_awaited and not is_awaited)

@@ -6,17 +6,21 @@ tells when a thread has reacted to a result.
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
-from ._calls import Call, Wait
+from ._calls import Call, Wait, is_racing
 from ._errors import Waiting
-from ._lease import Lease
+from ._lease import Lease, log
 
 # asyncio cannot tell when all tasks wait. Each nested `gather` or `wait` takes up to three rounds.
 _REACTION_ROUNDS = 32
 # asyncio has no event for a task that is awaited again. This delays a result, but changes none.
 _LOSER_POLL_SECONDS = 0.05
+# If only losers with further code wait, the handler has this long to return or to make a call.
+# Then the job waits for them, because they can pass their results on without being awaited.
+_LEFT_SECONDS = 60
 
 
 class Order:
@@ -37,6 +41,11 @@ class Order:
         self.changed = asyncio.Event()
         #: The number of results that it has returned.
         self.round = 0
+        #: The tasks of the pending steps, by their names.
+        self.step_tasks: dict[str, asyncio.Task[object]] = {}
+        #: Those steps whose race a result has ended, or may end in the current reaction.
+        self.losers: set[str] = set()
+        self._result_at = time.monotonic()
         self._positions: dict[str, int] = {}
         self._pending: list[Call] = []
         self._task: asyncio.Task[None] | None = None
@@ -69,16 +78,34 @@ class Order:
     async def _serve(self) -> None:
         while await self._settle():
             calls = [each for each in self._pending if not each.has_lost()]
+            waits = [each for each in calls if isinstance(each, Wait)]
+            are_left = all(each.is_left() for each in waits) and not self._lease.is_interrupted
+            is_held = are_left and time.monotonic() < self._result_at + _LEFT_SECONDS
             if finished := [each for each in calls if each.name in self._positions]:
-                self.round += 1
-                min(finished, key=lambda each: self._positions[each.name]).ended.set()
-            elif calls and not self._is_busy():
-                await self._finish_one([each for each in calls if isinstance(each, Wait)])
+                await self._return(min(finished, key=lambda each: self._positions[each.name]))
+            elif waits and not (is_held or self._is_busy()):
+                if are_left:
+                    log.warning(
+                        "the job waits for %r, which has lost a race; cancel it", waits[0].name
+                    )
+                await self._finish_one(waits)
             else:
-                has_losers = len(calls) < len(self._pending)
+                has_losers = is_held or len(calls) < len(self._pending)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_LOSER_POLL_SECONDS if has_losers else None):
                         await self.changed.wait()
+
+    async def _return(self, call: Call) -> None:
+        self.round += 1
+        self._result_at = time.monotonic()
+        self.losers |= self._racing_steps()
+        call.ended.set()
+        if self.losers:
+            await self._settle()
+            self.losers -= self._racing_steps()
+
+    def _racing_steps(self) -> set[str]:
+        return {name for name, task in self.step_tasks.copy().items() if is_racing(task)}
 
     async def _settle(self) -> bool:
         """Lets the handler react to its results so far. Returns true if calls are pending."""
@@ -98,8 +125,11 @@ class Order:
                 return
             try:
                 # The first wait gets a signal. An earlier one may have lost a race unnoticed.
-                await self._send(sorted(waits, key=lambda each: -each.round))
+                await self._send(sorted(waits, key=self._age))
             except (Exception, Waiting) as error:
                 for wait in waits:
                     wait.error = error
                     wait.ended.set()
+
+    def _age(self, wait: Wait) -> int:
+        return self.round - wait.round if wait.has_raced else 0

@@ -33,6 +33,9 @@ class _Scope(NamedTuple):
     prefix: str
     #: The steps that have failed and have not succeeded since, the latest last.
     failed: list[str]
+    #: The steps that were cancelled after losing a race, with their tasks. Such a step may have
+    #: committed, so no other task gets its name.
+    lost: dict[str, asyncio.Task[object]]
 
 
 class _Caller(NamedTuple):
@@ -69,10 +72,11 @@ class Steps:
     def __init__(self, lease: Lease) -> None:
         self._lease = lease
         self._loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
         self._names: set[str] = set()
         # The thread that has first used each name of a step, or None once another one has too.
         self._threads: dict[str, int | None] = {}
-        self._top = _Scope("", [])
+        self._top = _Scope("", [], {})
         self._names_lock = threading.Lock()
         self._running: set[Step] = set()
         # The running steps that can contain others. A wait ends them instead of awaiting them.
@@ -82,6 +86,7 @@ class Steps:
         # The finished records by their names, once those of earlier runs are read.
         self._stored: dict[str, Row] = {}
         self._has_read = False
+        self._earlier_names: set[str] = set()
         # The waits at which an earlier run has ended, and which this one has not called.
         self._skipped: list[str] = []
         self._order = Order(lease, lambda: bool(self._running or self._reads), self._send_waits)
@@ -142,18 +147,15 @@ class Steps:
         scope = self._scope(name)
         self._warn_if_shared(name)
         running = self._containers if prefix else self._running
-        with self._named(scope.prefix + name) as free:
+        with self._named(scope, name) as free:
             step = Step(free, Writes(), scope is not self._top)
             running.add(step)
             self._is_concurrent |= len(self._running) > 1
-            inner = _Scope(prefix, []) if prefix else None
+            inner = _Scope(prefix, [], {}) if prefix else None
             outside = _current.set(_Caller(self._lease, step.writes, inner))
-            has_failed = True
             try:
                 yield step
-                has_failed = False
             finally:
-                self._note_outcome(scope, free, has_failed)
                 if prefix:
                     self._free_names(prefix)
                 _close(step)
@@ -209,6 +211,7 @@ class Steps:
         self._lease.check()
 
     def _note_earlier(self, records: dict[str, Row]) -> None:
+        self._earlier_names = set(records)
         for name, record in records.items():
             if record["state"] == "waiting":
                 self._skipped.append(name)
@@ -288,7 +291,9 @@ class Steps:
     async def _wait(self, name: str, options: dict[str, object]) -> Row:
         scope = self._scope(name)
         # A run in which the failed step succeeds may skip this wait.
-        prefix = "".join(f"{each}/" for each in scope.failed[-1:]) or scope.prefix
+        # Released SDKs count the loser of a race as failed too.
+        begun = [each for each in scope.lost if f"{each}/{name}" in self._earlier_names]
+        prefix = "".join(f"{each}/" for each in (begun or scope.failed)[-1:]) or scope.prefix
         caller = self._caller()
         owner = caller.writes if caller else self._lease.writes
         wait = Wait(self._take_name(prefix + name), options, self._order.round, owner)
@@ -339,14 +344,26 @@ class Steps:
         return free
 
     @contextmanager
-    def _named(self, name: str) -> Iterator[str]:
-        """Yields a free name. A failure frees it again."""
-        free = self._take_name(name)
+    def _named(self, scope: _Scope, name: str) -> Iterator[str]:
+        """Yields a free name for a step, and notes its outcome. A failure frees the name again."""
+        task = self._task()
+        free, has_failed = self._take_name(scope.prefix + name), False
+        if task:
+            self._order.step_tasks[free] = task
         try:
             yield free
-        except BaseException:
-            self._names.discard(free)
+        except BaseException as error:
+            if task and isinstance(error, asyncio.CancelledError) and free in self._order.losers:
+                scope.lost[free] = task
+            else:
+                has_failed = True
             raise
+        finally:
+            self._order.step_tasks.pop(free, None)
+            self._order.losers.discard(free)
+            self._note_outcome(scope, free, has_failed)
+            if has_failed:
+                self._names.discard(free)
 
     def _scope(self, name: str) -> _Scope:
         """Returns the scope of a new step or wait, or raises if the caller can have none."""
@@ -355,7 +372,15 @@ class Steps:
         scope = caller.scope if caller else self._top
         if scope is None:
             raise RuntimeError(f"{name!r} is inside a step; move steps and waits out of steps")
+        # A task that goes on had only a timeout of its own, and may try its step again.
+        for own in [each for each, task in scope.lost.items() if task is self._task()]:
+            del scope.lost[own]
+            self._note_outcome(scope, own, has_failed=True)
+            self._names.discard(own)
         return scope
+
+    def _task(self) -> asyncio.Task[object] | None:
+        return asyncio.current_task() if threading.get_ident() == self._loop_thread else None
 
     def _caller(self) -> _Caller | None:
         caller = _current.get()

@@ -31,9 +31,14 @@ async fn a_user_whom_policies_bind_locks_no_table_against_others() {
          INSERT INTO public.posts SELECT n, 'ann', '' FROM generate_series(1, 70) n")
         .await;
     for mode in ["SHARE", "ACCESS EXCLUSIVE"] {
-        let lock = format!("BEGIN; LOCK TABLE public.posts IN {mode} MODE; COMMIT");
-        ann.refused(&lock, 403, "PERMISSION_DENIED").await;
-        root.ok(&lock).await;
+        let open = Open::begin(&ann).await;
+        ok(&open, &format!("LOCK TABLE public.posts IN {mode} MODE")).await;
+        ok(&open, "UPDATE public.posts SET body = 'a' WHERE id = 1").await;
+        let other = Open::begin(&bob).await;
+        ok(&other, "LOCK TABLE public.posts NOWAIT; ROLLBACK").await;
+        root.ok("UPDATE public.posts SET body = body || 'b' WHERE id = 2")
+            .await;
+        assert_eq!(open.sql("COMMIT").await.code(), "WRITE_CONFLICT");
     }
     // Each UPDATE is too large for one plan. One would wait for the other's lock on the table.
     root.ok("INSERT INTO public.posts SELECT n, 'bob', '' FROM generate_series(71, 140) n")

@@ -5,7 +5,7 @@
 //! fails after such a write instead of continuing with outdated rows.
 //!
 //! A user whom policies bind may delay only the writers of the rows that they admit. Such a user
-//! cannot lock a SHARED table, and gets only the expectation for their rows of another table.
+//! gets only the expectation.
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
@@ -13,7 +13,7 @@ use sql_catalog::locks::RowLock;
 use sql_catalog::{permissions, work};
 use sql_query::owner;
 use sql_syntax::statement::LockTable;
-use types::{Error, ErrorCode, SqlState};
+use types::SqlState;
 
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
@@ -33,16 +33,8 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
         table.require_durable("LOCK TABLE")?;
         let (id, owner) = (table.storage_id(), owner(table, &context.session));
         let is_bound = context.permissions().is_bound(table)?;
-        if is_bound && owner.is_none() {
-            let message = format!(
-                "permission denied for table {}: it has row-level security, so LOCK TABLE \
-                 requires role service; use SELECT … FOR UPDATE",
-                table.name
-            );
-            return Err(Error::new(ErrorCode::PermissionDenied, message).into());
-        }
         expectations.push(rows_unchanged(context.snapshot(), id, owner)?);
-        if owner.is_none() {
+        if owner.is_none() && !is_bound {
             locked_tables.push(id);
         }
         if let Some(locks) = context.session.locking.filter(|_| !is_bound) {

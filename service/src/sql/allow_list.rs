@@ -8,6 +8,7 @@ use sql::allow_list::{UnlistedStatement, entries, not_listed, setting};
 use sql::parse::shapes::Shape;
 use sql::statement::UserStatements;
 use storage::Read;
+use types::SqlState;
 use types::ids::Version;
 use types::limits::{NAME_MAX_BYTES, SQL_MAX_BYTES};
 
@@ -80,7 +81,7 @@ impl Applicant {
         self.texts().map(|(text, _)| text.len()).sum()
     }
 
-    fn texts(&self) -> impl Iterator<Item = (&String, &Vec<sql::Param>)> {
+    fn texts(&self) -> impl Iterator<Item = (&String, &Vec<sql::Param>)> + Clone {
         let parts = self
             .request
             .parts
@@ -91,6 +92,14 @@ impl Applicant {
 
     fn check_size(&self) -> types::Result<()> {
         let params = self.texts().flat_map(|(_, params)| params);
+        // CHAR(n) would pad a short value beyond the limit.
+        let pads = |name: &str| name.contains('(') && name.to_ascii_lowercase().contains("char");
+        if params
+            .clone()
+            .any(|of| of.declared.as_deref().is_some_and(pads))
+        {
+            return Err(not_listed("the type of a parameter cannot have a length"));
+        }
         let sizes =
             params.map(|of| of.value.text_bytes() + of.declared.as_deref().map_or(0, str::len));
         let as_json = self.request.arrays.iter().map(|array| array.json.len());
@@ -122,14 +131,22 @@ impl AllowList {
         Ok(names)
     }
 
-    /// Returns the collected statements that the list still lacks.
+    /// Returns the collected statements that are valid, and that the list still lacks.
     pub fn unlisted(&self, state: &dyn Read) -> sql::Result<BTreeSet<UnlistedStatement>> {
         let entries = self.entries(state, setting(state)?.1)?;
-        let is_listed = |sent: &Shape| entries.iter().any(|(_, of)| of.admits(sent, &|_, _| false));
-        let all = self.unlisted.lock().clone().into_iter();
-        Ok(all
-            .filter(|of| !Shape::all(&of.text).iter().flatten().any(is_listed))
-            .collect())
+        let lacks = |found: &UnlistedStatement| {
+            let parsed = sql::parse(&format!("ALLOW STATEMENT a AS {}", found.text));
+            let is_listed = |sent: &Shape| {
+                let mut all = entries
+                    .iter()
+                    .filter(|(_, of)| of.admits(sent, &|_, _| false));
+                all.any(|(namespace, _)| serves(namespace.as_ref(), found.namespace.as_ref()))
+            };
+            !parsed.is_err_and(|error| error.state == SqlState::SyntaxError)
+                && !Shape::all(&found.text).iter().flatten().any(is_listed)
+        };
+        let all = self.unlisted.lock().clone();
+        Ok(all.into_iter().filter(lacks).collect())
     }
 
     fn entries(&self, state: &dyn Read, version: Option<Version>) -> sql::Result<Entries> {
@@ -168,7 +185,8 @@ impl AllowList {
                 .map(move |sent| (sent, params))
         });
         for (sent, params) in statements.take(LISTED_STATEMENTS_MAX) {
-            if sent.is_always_allowed() || find(entries, applicant, &sent, params).is_some() {
+            let listed = find(entries, applicant, &sent, params);
+            if sent.is_always_allowed() || listed.iter().any(|of| serves(*of, namespace)) {
                 continue;
             }
             let Some(text) = sent.entry() else {
@@ -202,12 +220,13 @@ fn enforce(entries: &Entries, applicant: &Applicant) -> types::Result<Names> {
             if applicant.stage == Stage::InTransaction {
                 return Err(no_transactions());
             }
-            let Some(has_namespace) = find(entries, applicant, &sent, params) else {
+            let listed = find(entries, applicant, &sent, params);
+            if listed.is_empty() {
                 let problem =
                     "this statement is not on the list; a dba can add it with ALLOW STATEMENT";
                 return Err(not_listed(problem).at_statement(count - 1));
-            };
-            if !has_namespace {
+            }
+            if !listed.contains(&applicant.request.namespace.as_ref()) {
                 names = Names::Qualified;
             }
         }
@@ -215,8 +234,20 @@ fn enforce(entries: &Entries, applicant: &Applicant) -> types::Result<Names> {
     Ok(names)
 }
 
-/// Returns none if no entry admits a statement, and true if one of the request's namespace does.
-fn find(entries: &Entries, of: &Applicant, sent: &Shape, params: &[sql::Param]) -> Option<bool> {
+/// Returns true if the namespace of an entry cannot be the reason for which a request fails.
+fn serves(entry: Option<&String>, request: Option<&String>) -> bool {
+    entry
+        .zip(request)
+        .is_none_or(|(entry, request)| entry == request)
+}
+
+/// Returns the namespaces of the entries that admit a statement.
+fn find<'e>(
+    entries: &'e Entries,
+    of: &Applicant,
+    sent: &Shape,
+    params: &[sql::Param],
+) -> Vec<Option<&'e String>> {
     let are_equal = |one: usize, other: usize| match of.stage {
         Stage::Text | Stage::Described => true,
         // Equal arrays can have different forms as JSON.
@@ -234,9 +265,7 @@ fn find(entries: &Entries, of: &Applicant, sent: &Shape, params: &[sql::Param]) 
     let found = entries
         .iter()
         .filter(|(_, entry)| entry.admits(sent, &are_equal));
-    found
-        .map(|(namespace, _)| *namespace == of.request.namespace)
-        .max()
+    found.map(|(namespace, _)| namespace.as_ref()).collect()
 }
 
 /// Returns PERMISSION_DENIED if a request has more than `max` of something.

@@ -57,7 +57,8 @@ impl Handler for Sql {
         let (user, deadline) = (&context.call.caller()?.user, context.call.deadline);
         let applicant = service
             .admit(Arc::clone(&request), stage, user, deadline)
-            .await?;
+            .await
+            .map_err(|error| service.refusal_of_retry(error, context.call))?;
         let is_elsewhere = applicant.needs_qualified_names();
         let state = RequestState {
             namespace: request.namespace.clone().filter(|_| !is_elsewhere),
@@ -73,9 +74,16 @@ impl Handler for Sql {
         }
         match done {
             Err(CallFailure::Error(error))
-                if is_elsewhere && error.state == SqlState::UndefinedSchema =>
+                if is_elsewhere
+                    && matches!(
+                        error.state,
+                        SqlState::UndefinedSchema | SqlState::UndefinedTable
+                    ) =>
             {
-                let mut refusal = not_listed("this statement is listed for another namespace");
+                let mut refusal = not_listed(&format!(
+                    "the request has an entry of another namespace: {}",
+                    error.message
+                ));
                 refusal.details.statement = error.details.statement;
                 refusal.maybe_applied = error.maybe_applied;
                 Err(refusal.into())

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use sql::allow_list::setting;
 use sql::statement::UserStatements;
-use types::Result;
+use storage::check::under;
 use types::limits::SQL_INLINE_MAX_BYTES;
 use types::schema::Role;
+use types::{Error, Result};
 
 use super::allow_list::{Applicant, Stage, check_limit};
 use super::{BoundStatement, SqlService};
@@ -97,6 +98,17 @@ impl SqlService {
             }
         }
         Ok(applicant)
+    }
+
+    /// Returns the refusal of a call, whose first attempt an earlier list may have admitted.
+    pub(super) fn refusal_of_retry(&self, mut error: Error, call: &Call) -> Error {
+        if let (Some(key), Some(caller)) = (&call.idempotency_key, &call.caller) {
+            let mut prefix = storage::keys::topics::idempotency(&caller.user, key, 0);
+            prefix.truncate(prefix.len() - size_of::<u32>());
+            let state = self.consensus.local_view().state;
+            error.maybe_applied |= under(&*state, &prefix).next().is_some();
+        }
+        error
     }
 
     async fn admit_in(

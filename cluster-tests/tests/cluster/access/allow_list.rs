@@ -189,7 +189,18 @@ async fn a_listed_statement_keeps_its_namespace_and_its_limits() {
         json!({"statements": all, "namespace_id": "other"})
     };
     let large = json!({"sql": ASK, "params": ["1".repeat(2 << 20)]});
-    for body in [own("other", 1), own("app", 2), asks(101), large] {
+    let padded = json!({"sql": ASK, "params": ["1"], "param_types": ["::char(5000000)"]});
+    let columns = r#"SELECT * FROM "app"."notes" LIMIT 0"#;
+    ann.ok(columns).await;
+    let rows = json!({"sql": columns.replace('0', "1")});
+    for body in [
+        own("other", 1),
+        own("app", 2),
+        asks(101),
+        large,
+        padded,
+        rows,
+    ] {
         assert!(
             is_refused(&ann.post(SQL, &body).await),
             "{:.200}",
@@ -223,6 +234,7 @@ async fn the_log_of_all_nodes_writes_the_list_without_values() {
         ann.sql_on(url, sql, &[]).await.results();
     }
     ann.sql_params(ASK, json!([1])).await.results();
+    ann.refused("SELECT 1 +", 400, "INVALID_SQL").await;
     let log = "SELECT statement FROM system.unlisted_statements ORDER BY 1";
     let entries = [
         "delete from app.notes where id in ($1)",
@@ -241,6 +253,12 @@ async fn the_log_of_all_nodes_writes_the_list_without_values() {
         4
     );
     ann.refused(log, 403, "PERMISSION_DENIED").await;
+    let (url, key) = (cluster.urls().remove(0), [("Idempotency-Key", "early")]);
+    ann.sql_on(&url, UNLISTED, &key).await.results();
     root.ok(LISTED).await;
     ann.ok(&sent.join(";")).await;
+    assert_eq!(
+        ann.sql_on(&url, UNLISTED, &key).await.body["error"]["maybe_applied"],
+        true
+    );
 }

@@ -31,7 +31,11 @@ fn compares(condition: &Expr) -> bool {
             left,
             op: Eq | NotEq | Lt | LtEq | Gt | GtEq,
             right,
-        } => (is_column(left) && is_value(right)) || (is_value(left) && is_column(right)),
+        }
+        | Expr::IsDistinctFrom(left, right)
+        | Expr::IsNotDistinctFrom(left, right) => {
+            (is_column(left) && is_value(right)) || (is_value(left) && is_column(right))
+        }
         Expr::Nested(expr)
         | Expr::UnaryOp {
             op: UnaryOperator::Not,

@@ -1,7 +1,7 @@
 //! Parses ALLOW STATEMENT, DROP STATEMENT and the values of `user_statements`.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
-use types::Result;
+use types::{Result, SqlState};
 
 use super::clauses::if_exists;
 use super::dialect::BoundedDialect;
@@ -71,5 +71,5 @@ pub(super) fn mode(tokens: &mut Tokens<'_>) -> Result<UserStatements> {
     let name = tokens.name_or_string_any("'any', 'log' or 'listed'")?;
     let message = "invalid value for parameter \"user_statements\": it can only be 'any', 'log' or \
                    'listed'";
-    UserStatements::named(name.as_bytes()).ok_or_else(|| tokens.error(message))
+    UserStatements::named(name.as_bytes()).ok_or_else(|| SqlState::InvalidValue.invalid(message))
 }

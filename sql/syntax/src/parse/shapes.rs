@@ -9,6 +9,7 @@ use super::dialect::BoundedDialect;
 use super::reserved::RESERVED;
 use super::tokens::{of_tokenizer, string_of};
 use crate::limits::{ALLOWED_STATEMENT_MAX_BYTES, ALLOWED_VALUES_MAX};
+use crate::names::SYSTEM_NAMESPACE;
 use crate::statement::param_number;
 
 /// Words after which an operand or a name begins, and never an alias.
@@ -98,9 +99,28 @@ impl Shape {
         Ok(all)
     }
 
-    /// Returns true if the statement needs no entry, because it only groups other statements or
-    /// frees something.
+    /// Returns true if the statement needs no entry, because it only groups other statements,
+    /// frees something, or asks for the columns of a table, as the SDKs do for a subscription.
     pub fn is_always_allowed(&self) -> bool {
+        use Piece::{Number, Quoted};
+        if let [
+            select,
+            all,
+            from,
+            Quoted(namespace),
+            dot,
+            Quoted(_),
+            limit,
+            Number(count),
+        ] = &self.0[..]
+        {
+            let mut pairs = [select, all, from, dot, limit]
+                .into_iter()
+                .zip(["select", "*", "from", ".", "limit"]);
+            let is_own = [SYSTEM_NAMESPACE, "pg_catalog", "information_schema"]
+                .contains(&namespace.as_str());
+            return pairs.all(|(piece, text)| piece.is(&[text])) && count == "0" && !is_own;
+        }
         let first = [
             "begin",
             "start",
@@ -110,7 +130,8 @@ impl Shape {
             "deallocate",
             "discard",
         ];
-        let is_word = |piece: &Piece| matches!(piece, Piece::Word(_) | Piece::Quoted(_));
+        let is_word =
+            |piece: &Piece| matches!(piece, Piece::Word(_) | Quoted(_)) || piece.is(&[","]);
         self.0[0].is(&first) && self.0.iter().all(is_word)
     }
 

@@ -13,8 +13,15 @@ import { Answer, Question } from "./exchange.js";
 interface Props {
   db: Client;
   chatId: string;
-  /** The user's live rows, for their attachments, stops and errors. */
+  /** The user's live rows. */
   rows: readonly Message[];
+}
+
+/** The metadata of an answer that is not complete. */
+interface Ending {
+  error?: string | null;
+  stopped?: true;
+  finishReason?: string;
 }
 
 function isWaiting(message: UIMessage | undefined): boolean {
@@ -48,20 +55,17 @@ export function Conversation({ db, chatId, rows }: Props): ReactNode {
   /** Returns the answer at a position, which is empty if that has a question. */
   function answer(at: number, { id, role, parts, metadata }: UIMessage): ReactNode {
     const isLast = at === messages.length - 1;
+    const { error, stopped, finishReason } = (metadata ?? {}) as Ending;
     const row = stored.get(id);
-    // After a redrive, `useChat` still has the error that a whole answer has replaced.
+    // The error of `useChat` can be that of another question.
     const isWhole = row?.reply_to && !row.ui_message?.unfinished;
-    // No worker runs for a job that is stopped while it waits, so only its question says so.
-    const isCut = row?.ui_message?.unfinished && stored.get(row.reply_to ?? "")?.stopped;
-    // The error of a job that was killed is in no row.
-    const known = (metadata as { error?: string | null } | undefined)?.error;
-    const failure = known ?? (isLast ? chat.error?.message : undefined);
     return (
       <Answer
         parts={role === "user" ? [] : parts}
         isBusy={isLast && isBusy}
-        isStopped={Boolean(row?.stopped || isCut)}
-        error={row?.error ?? (isWhole ? undefined : failure)}
+        isStopped={stopped === true}
+        finishReason={finishReason}
+        error={error ?? (isLast && !isWhole ? chat.error?.message : undefined)}
         onRespond={(id, approved) => void chat.addToolApprovalResponse({ id, approved })}
       />
     );

@@ -17,6 +17,7 @@ interface AnswerProps {
   parts: UIMessage["parts"];
   isBusy: boolean;
   isStopped: boolean;
+  finishReason: string | undefined;
   error: string | undefined;
   onRespond: Respond;
 }
@@ -40,12 +41,20 @@ export function Question({ db, message, file }: QuestionProps): ReactNode {
   );
 }
 
-export function Answer({ parts, isBusy, isStopped, error, onRespond }: AnswerProps): ReactNode {
+export function Answer({
+  parts,
+  isBusy,
+  isStopped,
+  finishReason,
+  error,
+  onRespond,
+}: AnswerProps): ReactNode {
   return (
     <article className="answer" aria-busy={isBusy}>
       <Parts parts={parts} onRespond={onRespond} />
       {isBusy && parts.every(({ type }) => type === "step-start") && <p />}
       {isStopped && <small>Stopped</small>}
+      {finishReason && <small>The answer may be incomplete ({finishReason})</small>}
       {error && <small role="alert">No answer: {error}</small>}
     </article>
   );

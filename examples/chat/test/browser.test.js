@@ -200,6 +200,12 @@ describe("with a model", () => {
     );
     next.response.writeHead(400).end();
     assert.match(await page.getByRole("alert").innerText(), /HTTP 400/);
+
+    await send(page, "Once more");
+    const cut = await asked();
+    cut.say("3");
+    cut.end("length");
+    await shows(page, "The answer may be incomplete (length)", { busy: false });
   });
 
   async function todos(user) {

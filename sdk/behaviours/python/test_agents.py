@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+from unittest.mock import patch
 
 import pytest
 from agent_model import TABLES, local_model
@@ -36,8 +37,9 @@ def with_tools(*tools, **options):
 
 
 def script(*turns):
-    """Returns the question to which the model responds with these texts or lists of calls."""
-    turns = [{"text" if isinstance(each, str) else "calls": each} for each in turns]
+    """Returns the question to which the model responds with these texts, calls or turns."""
+    fields = {str: "text", list: "calls"}
+    turns = [each if isinstance(each, dict) else {fields[type(each)]: each} for each in turns]
     return f"script {json.dumps(turns)}"
 
 
@@ -71,7 +73,9 @@ def test_the_agent_of_the_manual_runs_only_approved_tools(alice, ns, llm, serve)
 
     def handler(code):
         def create(model):
-            exec(code, names := {"__name__": "page", "model": model})
+            with patch("openai.AsyncOpenAI", return_value=model.client) as client:
+                exec(code, names := {"__name__": "page"})
+            client.assert_called_once_with(max_retries=0)
             return names["answer"]
 
         return create
@@ -175,6 +179,42 @@ def test_the_last_attempt_of_an_agent_stores_its_error(root, alice, ns, llm, ser
     row = answer(alice, "cut")
     assert (row["error"], row["body"]) == (None, "Take 2.5 mg")
     assert todos(alice) == ["400", "cut", "endless", "endless"]
+
+
+def add(title: str):
+    tool_call().job.write(TODO, [title])
+
+
+def test_a_turn_that_is_cut_off_runs_no_call(alice, serve):
+    cut = {"calls": [[name, {"title": "half"}] for name in ["add", "asks"]], "finish": "length"}
+    for finish, metadata in [("stop", None), ("length", {"finishReason": "length"})]:
+        ask(alice, script(cut, {"text": "Done", "finish": finish}))
+        serve(with_tools(add, Tool(add, name="asks", requires_approval=True)))
+        row = answer(alice)
+        assert (row["body"], row["ui_message"].get("metadata")) == ("Done", metadata)
+        assert (calls(alice, "state"), todos(alice)) == (["output-error"] * 2, [])
+
+
+def test_an_agent_repairs_a_malformed_response(alice, serve):
+    twins = [["add", {"title": title}] for title in ["Gin", "Tea", "\ud83d"]]
+    ask(alice, script({"text": "a\ud83d", "calls": twins, "callId": "same"}, "b\ud83d"))
+    handler = with_tools(Tool(add, requires_approval=True))
+    serve(handler)
+    respond(alice, {"approved": False}, {"approved": True})
+    serve(handler)
+    assert (answer(alice)["body"], todos(alice)) == ("a\ufffdb\ufffd", ["Tea"])
+    ask(alice, "Next")
+    serve(handler)
+    assert answer(alice)["body"] == "You said: Next"
+
+
+def test_a_refused_question_does_not_fail_the_next(alice, llm, serve):
+    llm("fault", refused := "r" * 1500, turn=0, fault="400")
+    for question in ["o" * 1800, refused, "Shorter"]:
+        ask(alice, question)
+        serve(with_tools(history_characters=2000))
+    sent = str(llm("requests", "Shorter"))
+    assert [text in sent for text in ["r" * 500, "r" * 501, "ooo"]] == [True, False, False]
 
 
 def test_an_agent_reads_a_shared_chat_as_the_writer(root, alice, ns, llm, serve):

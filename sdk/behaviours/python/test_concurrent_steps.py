@@ -101,6 +101,27 @@ def test_a_wait_lets_the_steps_beside_it_run_first(root, alice, ns):
     assert answers(alice) == ["asked", "first!second"]
 
 
+def test_a_wait_that_has_woken_its_job_wins_against_a_new_step(root, alice, ns):
+    seen = []
+
+    async def begin(job):
+        await job.wait_for("ok")
+
+    async def answer(job):
+        calls = [job.wait_for("ok"), job.step("a", lambda: seen.append("step"))]
+        tasks = [start(job, call) for call in calls]
+        seen.append(await next(asyncio.as_completed(tasks)))
+        await asyncio.gather(*tasks)
+        await job.wait_for("end")
+
+    alice.sql(ASK, ["a"])
+    work_async(ns, begin)
+    for name in ["ok", "end"]:
+        assert root.signal("questions", "a", name, "signal", user="alice") == 1
+        work_async(ns, answer)
+    assert seen == ["signal", "step", "signal"]
+
+
 def test_a_failed_step_lets_its_siblings_commit(alice, finish):
     calls, has_begun, has_failed = [], threading.Event(), threading.Event()
 

@@ -123,7 +123,7 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
 
   test("the_last_attempt_of_an_agent_stores_its_error", async (t) => {
     const toolApproval = { add: "user-approval" };
-    const { root, ns, alice, chat } = await start(t, { tools: { add }, toolApproval });
+    const { root, ns, alice, chat, transport } = await start(t, { tools: { add }, toolApproval });
     const text = script({ calls: [["add", { title: "paid" }]] }, DONE);
     await control("fault", text, { turn: 1, fault: "503", times: 3 });
     await chat.sendMessage({ text });
@@ -136,6 +136,10 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await root.sql(`REDRIVE ${ns}.dead`);
     await until(async () => outline((await load(alice)).chat).at(-1) === "Done");
     assert.deepEqual(await todos(alice), ["paid"]);
+    const setMessages = (update) => (chat.messages = update(chat.messages));
+    t.after(transport.watch("c", { setMessages, resumeStream: chat.resumeStream }));
+    await until(() => chat.status === "ready");
+    assert.deepEqual([chat.error, outline(chat)], [undefined, ["output-available", "Done"]]);
   });
 
   test("an_agent_ends_a_model_that_does_not_finish", async (t) => {
@@ -151,12 +155,56 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await chat.sendMessage({ text: script({ calls: [["add", { title: "again" }]] }) });
     assert.match(chat.error.message, /after 3 turns/);
     assert.deepEqual(await todos(alice), ["again", "again"]);
-    await chat.sendMessage({ text: "cut" });
-    assert.deepEqual([chat.error?.message, outline(chat)], ["the model has failed", []]);
+    const broken = ["error", "abort"].map((finish) => script({ text: "Take 2", finish }));
+    for (const text of ["cut", ...broken]) {
+      await chat.sendMessage({ text });
+      assert.deepEqual([chat.error?.message, outline(chat)], ["the model has failed", []]);
+    }
     await chat.sendMessage({ text: "Next" });
     assert.deepEqual(outline(chat), ["You said: Next"]);
     assert.throws(() => chatAgent({ tables, model, maxTurns: 0 }), RangeError);
     assert.throws(() => chatAgent({ tables, model, approval: {} }), /unknown option/);
+  });
+
+  test("a_turn_that_is_cut_off_runs_no_call", async (t) => {
+    const { alice, chat } = await start(t, { tools: { add } });
+    const cut = { calls: [["add", { title: "half" }]], finish: "length" };
+    for (const [finish, reason] of [["stop"], ["length", "length"], ["eos", "other"]]) {
+      await chat.sendMessage({ text: script(cut, { ...DONE, finish }) });
+      assert.deepEqual(outline(chat), ["output-error", "Done"]);
+      assert.equal(chat.lastMessage.metadata?.finishReason, reason);
+    }
+    assert.deepEqual(await todos(alice), []);
+    await assertEqualsReload(alice, chat);
+  });
+
+  test("a_refused_question_does_not_fail_the_next", async (t) => {
+    const { chat } = await start(t, { historyCharacters: 2000 });
+    const refused = "r".repeat(1500);
+    await control("fault", refused, { turn: 0, fault: "400" });
+    for (const text of ["o".repeat(1800), refused, "Shorter"]) await chat.sendMessage({ text });
+    const sent = JSON.stringify(await lastPrompt("Shorter"));
+    assert.match(sent, /"r{500}"/);
+    assert.doesNotMatch(sent, /ooo/);
+  });
+
+  test("a_stopped_answer_shows_as_stopped", async (t) => {
+    const slow = anyInput((_, { job }) => job.waitFor("go"));
+    const { alice, chat, transport } = await start(t, { tools: { slow } });
+    const sending = chat.sendMessage({ text: script({ calls: [["slow", {}]] }) });
+    await until(async () => (await alice.jobs("questions", "c"))[0]?.state === "waiting");
+    await Promise.all([transport.stop("c"), sending]);
+    assert.equal(chat.lastMessage.metadata.stopped, true);
+    await assertEqualsReload(alice, chat);
+
+    // Nothing is replayed while the state of the job is unknown.
+    const { transport: reloaded } = await load(alice);
+    const polls = t.mock.method(alice, "jobs");
+    polls.mock.mockImplementationOnce(() => Promise.reject(new Error("an outage")));
+    const replay = (await reloaded.reconnectToStream({ chatId: "c" })).getReader();
+    t.after(() => replay.cancel());
+    await replay.read();
+    assert.equal(polls.mock.callCount(), 2);
   });
 
   test("an_agent_builds_a_valid_history_from_untrusted_rows", async (t) => {

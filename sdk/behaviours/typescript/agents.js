@@ -58,7 +58,8 @@ export async function respond(chat, ...responses) {
 }
 
 export async function assertEqualsReload(db, chat) {
-  const shown = ({ messages }) => JSON.parse(JSON.stringify(messages.map(visible)));
+  const view = (it) => [visible(it), it.metadata?.stopped, it.metadata?.finishReason];
+  const shown = ({ messages }) => JSON.parse(JSON.stringify(messages.map(view)));
   assert.deepEqual(shown(chat), shown((await load(db, chat.id)).chat));
 }
 

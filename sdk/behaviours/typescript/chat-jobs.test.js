@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Reject, RetryLater } from "duetdb";
+import { Client, Reject, RetryLater } from "duetdb";
 import { waitForApprovals } from "duetdb/ai";
 
 import { assertEqualsReload, load, outline, respond } from "./agents.js";
-import { gate, group, setUp, until, work } from "./support.js";
+import { gate, group, PASSWORD, proxy, setUp, until, work } from "./support.js";
 
 const REPLY = `INSERT INTO messages (chat_id, author, reply_to, body, ui_message)
                VALUES ('c', 'agent', $1, 'yes', $2)`;
@@ -64,6 +64,31 @@ describe("the jobs of chats", { concurrency: 3, timeout: 90_000 }, () => {
     await chat.sendMessage({ text: "one" });
     assert.match(chat.error.message, /no worker has answered for 0.3 s/);
   });
+
+  for (const seconds of [1, 3600]) {
+    test(`a_stop_ends_the_chat_at_a_rate_limit (of ${seconds} s)`, async (t) => {
+      const { alice, ns } = await setUp(0, { policies: true });
+      let updates = 0;
+      const { url } = await proxy(t, ({ body, response }) => {
+        if (!body.includes("UPDATE") || updates++ > 0) return;
+        response.writeHead(429, { "Content-Type": "application/json", "Retry-After": seconds });
+        const error = { code: "RATE_LIMIT_EXCEEDED", message: "used up", maybe_applied: false };
+        response.end(JSON.stringify({ error }));
+      });
+      const limited = new Client([url], { user: ns, password: PASSWORD, namespace: ns });
+      const { chat, transport } = await load(limited);
+      const sending = chat.sendMessage({ text: "one" });
+      await until(async () => (await alice.jobs("questions", "c")).length > 0);
+      const refusal = await transport.stop("c").catch(({ code }) => code);
+      await sending;
+      assert.deepEqual([chat.status, chat.lastMessage.metadata], ["ready", { stopped: true }]);
+      const [{ stopped }] = (await alice.sql("SELECT stopped FROM messages")).rows;
+      assert.deepEqual(
+        [stopped, refusal],
+        seconds === 1 ? [true, undefined] : [false, "RATE_LIMIT_EXCEEDED"],
+      );
+    });
+  }
 
   const ends = {
     failure: () => Promise.reject(new Reject("no model")),

@@ -54,6 +54,21 @@ describe("concurrent steps", { concurrency: 3, timeout: 90_000 }, () => {
     assert.deepEqual([await drain(root, answer), await answers(alice)], [[], ["1", "2", "xy"]]);
   });
 
+  test("a_wait_that_has_woken_its_job_wins_against_a_new_step", async () => {
+    const { root, alice, ns } = await asked("a");
+    // A released SDK has stored only this of the race.
+    await drain(root, (job) => job.waitFor("ok"));
+    await alice.signal("questions", "a", "ok", "signal");
+    const seen = [];
+    await finish(root, ns, async (job) => {
+      const calls = [job.waitFor("ok"), job.step("a", () => seen.push("step"))];
+      seen.push(await Promise.race(calls));
+      await Promise.all(calls);
+      assert(job.attempt > 1);
+    });
+    assert.deepEqual(seen, ["signal", "step", "signal"]);
+  });
+
   test("a_wait_can_be_awaited_later", async () => {
     const { root, alice, ns } = await asked("waits", "cancelled", "returns", "fails");
     const errors = await drain(root, async (job) => {

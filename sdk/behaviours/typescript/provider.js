@@ -58,6 +58,7 @@ function refusal(messages) {
     if (open.size > 0) break;
     for (const { id, function: call } of turn.tool_calls ?? []) {
       if (!/^\s*\{.*\}\s*$/s.test(call.arguments)) return "the arguments are no object";
+      if (open.has(id)) return "two calls have one id";
       open.add(id);
     }
     const isEmpty = partsOf(turn).every(({ type, text }) => type === "text" && !text.trim());
@@ -90,7 +91,7 @@ async function complete({ messages }, response) {
     response.write(`data: ${JSON.stringify({ ...head, choices })}\n\n`);
   }
   const turns = script(question);
-  const { text = "", calls = [] } = turns[turn] ?? turns.at(-1);
+  const { text = "", calls = [], finish, callId } = turns[turn] ?? turns.at(-1);
   const [first, ...words] = text.split(/(?<= )/);
   send({ role: "assistant", content: first });
   if (fault === "cut") return response.end();
@@ -98,10 +99,10 @@ async function complete({ messages }, response) {
   for (const content of words) send({ content });
   for (const [index, [name, input]] of calls.entries()) {
     const call = { name, arguments: JSON.stringify(input) };
-    const id = `call_${turn}_${index}`;
+    const id = callId ?? `call_${turn}_${index}`;
     send({ tool_calls: [{ index, id, type: "function", function: call }] });
   }
-  send({}, calls.length > 0 ? "tool_calls" : "stop");
+  send({}, finish ?? (calls.length > 0 ? "tool_calls" : "stop"));
   response.end("data: [DONE]\n\n");
 }
 

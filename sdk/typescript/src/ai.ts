@@ -104,6 +104,8 @@ export class DuetChatTransport implements Transport {
   readonly #unfinished = new Map<string, Unfinished>();
   /** The questions whose streams have not ended with a final answer. */
   readonly #partial = new Set<string>();
+  /** The questions that `stop` has cancelled, but has failed to mark. */
+  readonly #unmarked = new Set<string>();
   /** The calls of `stop` that have not returned, with the ids of their chats. */
   readonly #stops = new Map<Promise<unknown>, string>();
   /** The same for `sendMessages`. */
@@ -163,9 +165,11 @@ export class DuetChatTransport implements Transport {
     const load = async (): Promise<Snapshot> => {
       const stored = (latest = await this.#read(chatId, last, latest));
       const asked = stored.questions.findLast(isQuestion);
-      const grows = asked && !asked.stopped && isGrowing(stored.answers.get(asked.id));
+      const answer = asked && stored.answers.get(asked.id);
+      const grows = asked && !asked.stopped && isGrowing(answer);
+      const answered = isGrowing(answer) || answer?.error ? undefined : asked?.id;
       const show = (): void => setMessages((shown) => this.#merged(chatId, shown, stored, last));
-      return { show, growing: grows ? asked.id : undefined };
+      return { show, growing: grows ? asked.id : undefined, answered };
     };
     const page = { activity: this.#activity(chatId), load, resume: () => notify(resumeStream) };
     const closing = new AbortController();
@@ -305,7 +309,7 @@ export class DuetChatTransport implements Transport {
   }
 
   #table(chatId: string): ChatTable {
-    return new ChatTable(this.client, this.tables, chatId);
+    return new ChatTable(this.client, this.tables, chatId, this.#unmarked);
   }
 
   /** Streams an answer from its start, or from the end of `shown`. */
@@ -349,9 +353,13 @@ export class DuetChatTransport implements Transport {
         void activity
           .track(writeAnswer(output, source, ended.signal))
           .then(
-            (answer) => isDerived(answer) || finish(isFinal(answer)),
+            (answer) => {
+              if (answer?.error) activity.failed = question;
+              if (!isDerived(answer)) finish(isFinal(answer));
+            },
             (error: unknown) => {
               if (error instanceof QuestionDeleted) finish(true);
+              if (!ended.signal.aborted) activity.failed = question;
               output.error(error);
             },
           )

@@ -127,7 +127,9 @@ export class Steps {
   async step(base: string, work: () => unknown, nests = false): Promise<unknown> {
     const scope = this.#scopeFor(base);
     const earlier = this.#storage ? undefined : scope.earlierSteps;
-    const step = this.#once(scope, scope.prefix + base, undefined, async (name) => {
+    const step = this.#once(scope, scope.prefix + base, undefined, async (name, stored) => {
+      // A released SDK has waited before this step, so the wait has won their race.
+      if (!this.#hasFinishedWait) scope.waits.finishNow(wokenBy(stored));
       await scope.waits.sending;
       // The handler reacts to their results first, or its calls would count as inside this step.
       await earlier?.then(nextTask);
@@ -207,7 +209,7 @@ export class Steps {
     scope: Scope,
     base: string,
     demand: Demand | undefined,
-    make: (name: string) => Promise<Step>,
+    make: (name: string, stored: Step[]) => Promise<Step>,
   ): Promise<Step> {
     let name = base;
     for (let n = 2; this.#names.has(name); n += 1) name = `${base}#${n}`;
@@ -220,7 +222,7 @@ export class Steps {
       let step = finished(stored, name);
       const position = step && stored.indexOf(step);
       if (!step) this.#checkNew();
-      step ??= await make(name);
+      step ??= await make(name, stored);
       await this.#order.turn(position);
       // It has finished in a later race, and must not win those before that one.
       while (demand?.hasLost) {
@@ -353,6 +355,12 @@ function isTooLarge(error: unknown): error is DuetError {
 function lastWaits(steps: Step[]): Step[] {
   const waits = steps.filter(({ state }) => state !== "done");
   return waits.slice(waits.findLastIndex(({ state }) => state !== "waiting") + 1);
+}
+
+/** Returns the name of the wait that has woken the job, if no other one can have. */
+function wokenBy(steps: Step[]): string | undefined {
+  const begun = steps.filter(({ state }) => state === "waiting");
+  return begun.length === 1 ? lastWaits(steps)[0]?.name : undefined;
 }
 
 function finished(steps: Step[], name: string): Step | undefined {

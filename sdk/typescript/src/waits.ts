@@ -3,6 +3,7 @@
 import { awaiterOf, type Awaiter } from "./awaiters.js";
 import type { Demand } from "./demand.js";
 import type { Step, Wait } from "./lease.js";
+import type { Order } from "./order.js";
 import { after, nextTask } from "./waiting.js";
 import type { Writes } from "./writes.js";
 
@@ -51,7 +52,7 @@ export class Waits {
   #stopTimer: (() => void) | undefined;
 
   constructor(
-    private readonly clock: { readonly round: number },
+    private readonly clock: Order,
     private readonly interrupted: AbortSignal,
     /** Returns the record of the one wait that has finished, or ends the run. */
     private readonly send: (waits: Wait[]) => Promise<Step>,
@@ -69,6 +70,15 @@ export class Waits {
       };
     });
     return this.released(finished);
+  }
+
+  /** Finishes a wait that cannot end the run. `sending` lasts until the handler has reacted. */
+  finishNow(name: string | undefined): void {
+    const entry = this.#open.find((each) => each.name === name);
+    if (!entry || this.#isSending) return;
+    this.sending = this.#finishOne([entry])
+      .then(nextTask)
+      .then(() => this.clock.turn());
   }
 
   /** Notes which waits are awaited. Call it before the handler gets a result, which ends races. */

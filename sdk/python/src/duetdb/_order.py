@@ -54,6 +54,11 @@ class Order:
     def is_empty(self) -> bool:
         return not self._pending
 
+    def open_wait(self, name: str | None) -> Wait | None:
+        """Returns the pending wait of this name, unless it has lost."""
+        waits = (each for each in self._pending if isinstance(each, Wait) and each.name == name)
+        return next((each for each in waits if not each.has_lost()), None)
+
     def extend(self, names: Iterable[str]) -> None:
         """Notes that these records have finished after all known ones."""
         for name in names:

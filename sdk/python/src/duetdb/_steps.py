@@ -89,6 +89,8 @@ class Steps:
         self._earlier_names: set[str] = set()
         # The waits at which an earlier run has ended, and which this one has not called.
         self._skipped: list[str] = []
+        # The wait that has woken the job, if no other one can have, until this run finishes any.
+        self._woken_by: str | None = None
         self._order = Order(lease, lambda: bool(self._running or self._reads), self._send_waits)
         self._is_concurrent = False
         self._has_handler_failed = False
@@ -189,6 +191,8 @@ class Steps:
         if record := self._stored.get(step.name):
             await self._order.turn(Call(step.name))
             return record
+        if wait := self._order.open_wait(self._woken_by):
+            await self._finish_woken(wait)
         self._check_not_cancelled(step.name)
         # A step that began during a WAIT could not commit.
         if self._lease.has_wait_in_flight:
@@ -200,6 +204,16 @@ class Steps:
             await asyncio.sleep(0)
             raise RetryLater(0)
         return None
+
+    async def _finish_woken(self, wait: Wait) -> None:
+        """Lets the wait that has woken the job win against a step that has not begun."""
+        async with self._order.requests:
+            if self._woken_by:
+                await self._send_waits([wait])
+        if wait.name in self._stored:
+            # The handler reacts to its result first, and may end.
+            await self._order.turn(Call(wait.name))
+            self._check_handler()
 
     async def _read(self) -> None:
         """Reads the records of earlier runs, once."""
@@ -220,6 +234,8 @@ class Steps:
             if record["state"] != "done":
                 # The waits before a finished one may have lost against it.
                 self._skipped.clear()
+        if self._skipped and sum(each["state"] == "waiting" for each in records.values()) == 1:
+            [self._woken_by] = self._skipped
         self._order.extend(self._stored)
 
     async def store(self, step: Step, result: object) -> Any:
@@ -321,6 +337,7 @@ class Steps:
         # signal and deadline, whatever the options are.
         skipped = {name: {"timeout_ms": 0} for name in self._skipped}
         record = await self._lease.wait(skipped | {each.name: each.options for each in waits})
+        self._woken_by = None
         if record["name"] in skipped:
             self._skipped.clear()
         self._stored[record["name"]] = record

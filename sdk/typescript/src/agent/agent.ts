@@ -95,7 +95,7 @@ class Run {
     const isStopped = job.cancelled;
     const parts = message.parts.map((part) => {
       const isOpen = isRunning(part) || part.state === "approval-requested";
-      const isCut = part.state === "input-streaming" || (isOpen && (isStopped || !call.isWhole));
+      const isCut = part.state === "input-streaming" || (isOpen && (isStopped || call.cutBy));
       return isCut ? failed(part, "The call was cut off, and has not run.") : part;
     });
     const isLast = isStopped || !parts.slice(before.parts.length).some(needsTurn);
@@ -103,7 +103,12 @@ class Run {
       throw showable(new Reject(`the model still calls tools after ${turns} turns`));
     }
     const turn = { key: crypto.randomUUID(), rawInputs: call.rawInputs };
-    return { ...this.answer.changeTo({ ...message, parts }), isLast, isStopped, ...turn };
+    // Only the last turn sets it, because no chunk takes metadata back from a page.
+    const metadata =
+      isLast && call.cutBy
+        ? { ...(message.metadata as object), finishReason: call.cutBy }
+        : message.metadata;
+    return { ...this.answer.changeTo({ ...message, parts, metadata }), isLast, isStopped, ...turn };
   }
 
   /** Gives each call of the last turn a result. */
@@ -135,7 +140,7 @@ class Run {
   /** Returns the history, the question, and these parts of the answer. */
   async #prompt(parts: Part[]): Promise<ModelMessage[]> {
     const { job, options } = this.context;
-    this.#history ??= history(job, options.tables.messages, options.historyMessages);
+    this.#history ??= history(job, options);
     return toPrompt(this.context, [...(await this.#history), { ...this.answer.message, parts }]);
   }
 }

@@ -9,11 +9,12 @@ import type { Job } from "../job.js";
 import { EMPTY, isRecord, type ChatMessage, type Part } from "../parts.js";
 import { qualified } from "../sql.js";
 import { repaired } from "../values.js";
+import type { Options } from "./options.js";
 
 /** The rest of a longer question is replaced by a note. */
 const QUESTION_MAX_CHARACTERS = 100_000;
-/** Older messages are left out. The text of files counts too. */
-const HISTORY_MAX_CHARACTERS = 200_000;
+/** The same for an earlier question that has failed. */
+const FAILED_MAX_CHARACTERS = 500;
 /** A file beyond these limits is replaced by a note. The last two apply to a whole history. */
 const TEXT_MAX_BYTES = 100_000;
 const MEDIA_MAX_BYTES = 5_000_000;
@@ -30,36 +31,39 @@ interface Attached {
   read: () => Promise<Uint8Array | undefined>;
 }
 
-/** The files that a history can still have. */
+/** The files that a history can still have, and the characters of each question. */
 interface Budget {
   files: number;
   bytes: number;
+  characters: number;
 }
 
-/** Returns at most `count` earlier messages of the chat, and then the question. */
+/** Returns the latest earlier messages of the chat, and then the question. */
 export async function history(
   job: Job<MessageRow>,
-  table: string,
-  count: number,
+  { tables, historyMessages, historyCharacters }: Options,
 ): Promise<ChatMessage[]> {
+  const table = tables.messages;
   const { rows } = await job.query<MessageRow>(
     `SELECT * FROM ${qualified(table)} WHERE chat_id = $1 AND coalesce(reply_to, id) < $2
-     ORDER BY coalesce(reply_to, id) DESC, reply_to DESC NULLS LAST LIMIT ${count}`,
+     ORDER BY coalesce(reply_to, id) DESC, reply_to DESC NULLS LAST LIMIT ${historyMessages}`,
     [job.row.chat_id, job.row.id],
     { asUser: job.user ?? job.writer ?? false },
   );
-  const budget = { files: FILES_MAX, bytes: FILES_MAX_BYTES };
+  const budget = { files: FILES_MAX, bytes: FILES_MAX_BYTES, characters: QUESTION_MAX_CHARACTERS };
   const messages = [await question(job.row, filesOf(job, table, job.row), budget)];
-  // A file that the provider has refused must not fail all later questions too.
+  // A text or a file that the provider has refused must not fail all later questions too.
   const failed = new Set(rows.filter(({ error }) => error).map(({ reply_to }) => reply_to));
   let characters = 0;
   for (const row of rows) {
-    const own = failed.has(row.id) ? { files: 0, bytes: 0 } : budget;
+    const own = failed.has(row.id)
+      ? { files: 0, bytes: 0, characters: FAILED_MAX_CHARACTERS }
+      : budget;
     const message = isQuestion(row)
       ? await question(row, filesOf(job, table, row), own)
       : answer(row);
     characters += JSON.stringify(message.parts.filter(({ type }) => type !== "file")).length;
-    if (characters > HISTORY_MAX_CHARACTERS) break;
+    if (characters > historyCharacters) break;
     if (message.parts.length > 0) messages.unshift(message);
   }
   // Some providers demand that the user begins.
@@ -75,8 +79,8 @@ function answer(row: MessageRow): ChatMessage {
 
 async function question(row: MessageRow, files: Attached[], budget: Budget): Promise<ChatMessage> {
   const body = row.body ?? "";
-  const parts = body.trim() ? [text(body.slice(0, QUESTION_MAX_CHARACTERS))] : [];
-  if (body.length > QUESTION_MAX_CHARACTERS) parts.push(text("(The rest is too long to read.)"));
+  const parts = body.trim() ? [text(body.slice(0, budget.characters))] : [];
+  if (body.length > budget.characters) parts.push(text("(The rest is too long to read.)"));
   for (const file of files.slice(0, FILES_MAX)) parts.push(await partOf(file, budget));
   if (files.length > FILES_MAX) parts.push(text("(You cannot read the further files.)"));
   return { id: row.id, role: "user", parts: parts.length > 0 ? parts : [NO_TEXT] };

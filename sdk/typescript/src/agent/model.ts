@@ -21,6 +21,8 @@ export interface Context {
 
 /** The statuses below 500 after which another attempt can succeed. */
 const TRANSIENT_STATUSES = [408, 409, 429];
+/** The providers' own finish reasons that report a failure. Others, such as `eos`, do not. */
+const FAILED_FINISH = /error|abort|cancel|fail|timeout|insufficient/i;
 const harmless = new WeakSet<Error>();
 
 /** Marks an error whose own text users may see. */
@@ -49,8 +51,8 @@ function settled(part: Part): Part {
 export class ModelCall {
   /** By the ids of calls, the model's inputs from which a schema has made more than JSON. */
   readonly rawInputs: Record<string, unknown> = {};
-  /** False if the model was cut off, as by its limit of tokens. Its calls must not run then. */
-  isWhole = true;
+  /** The finish reason if the model was cut off, such as `length`. Its calls must not run then. */
+  cutBy: string | undefined;
   readonly #rawByParsed = new Map<unknown, unknown>();
 
   constructor(private readonly context: Context) {}
@@ -74,9 +76,7 @@ export class ModelCall {
         stopTimer?.();
         if (!part && isFinished) return;
         this.#note(part);
-        const isCut = part.type === "finish" && !this.isWhole;
-        const messageMetadata = isCut ? { finishReason: part.finishReason } : undefined;
-        const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true, messageMetadata });
+        const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true });
         if (chunk) yield chunk;
         isFinished ||= part.type === "finish";
       }
@@ -132,8 +132,9 @@ export class ModelCall {
     if (part.type !== "finish") return;
     const { finishReason: reason, rawFinishReason: raw } = part;
     // The AI SDK makes a finish up if the provider has sent none.
-    if (reason === "error" || (reason === "other" && !raw)) throw this.#failure(raw ?? "no finish");
-    this.isWhole = reason === "stop" || reason === "tool-calls";
+    const isBroken = reason === "other" && (!raw || FAILED_FINISH.test(raw));
+    if (reason === "error" || isBroken) throw this.#failure(raw ?? "no finish");
+    if (reason !== "stop" && reason !== "tool-calls") this.cutBy = reason;
   }
 
   /** Returns the error that ends the attempt. Only its cause has the provider's details. */

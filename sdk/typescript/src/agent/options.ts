@@ -42,6 +42,8 @@ export interface AgentOptions<T extends ToolSet = ToolSet, R = MessageRow> {
   maxTurns?: number;
   /** The most earlier messages that the model gets. Default: 20. */
   historyMessages?: number;
+  /** The most characters of those, with the text of their files. Default: 200,000. */
+  historyCharacters?: number;
   /** The time after which a request for approval is denied. Default: a day. */
   approvalTimeoutSeconds?: number;
   /** The silence of the model after which the attempt fails. Default: 120. */
@@ -53,6 +55,7 @@ export interface AgentOptions<T extends ToolSet = ToolSet, R = MessageRow> {
 const DEFAULTS = {
   maxTurns: 10,
   historyMessages: 20,
+  historyCharacters: 200_000,
   approvalTimeoutSeconds: 86_400,
   stallSeconds: 120,
 };
@@ -73,6 +76,7 @@ export function checkedOptions(given: AgentOptions): Options {
       settings: dynamic,
       maxTurns: COUNT,
       historyMessages: COUNT,
+      historyCharacters: COUNT,
       approvalTimeoutSeconds: NUMBER,
       stallSeconds: NUMBER,
       onError: FUNCTION,

@@ -59,7 +59,7 @@ export function messageWithFile(row: MessageRow, url?: string, question?: Messag
   return (isOver ? concluded(answer, row, question) : answer) as UIMessage;
 }
 
-/** Returns the message of an answer whose job is over, in which nothing is open any more. */
+/** Returns the message of a final or stopped answer, in which nothing is open any more. */
 export function concluded(
   message: ChatMessage,
   row?: MessageRow,
@@ -67,8 +67,9 @@ export function concluded(
 ): ChatMessage {
   if (row?.error) return abandoned(message, false);
   if (isFinal(row) && !row?.stopped) return ended(message);
+  const metadata = message.metadata ?? {};
   return abandoned(
-    message,
+    isRecord(metadata) ? { ...message, metadata: { ...metadata, stopped: true } } : message,
     Boolean(row?.ui_message?.unfinished ?? question?.ui_message?.unapproved),
   );
 }

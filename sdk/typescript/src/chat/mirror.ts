@@ -24,6 +24,8 @@ export class Activity {
   begun = 0;
   /** The question of the latest stream. */
   question: string | undefined;
+  /** The same if the page still shows the error of that stream. */
+  failed: string | undefined;
 
   get isIdle(): boolean {
     return this.#running.size === 0;
@@ -31,6 +33,7 @@ export class Activity {
 
   track<T>(work: Promise<T>): Promise<T> {
     this.begun += 1;
+    this.failed = undefined;
     const running = work.finally(() => this.#running.delete(running));
     this.#running.add(running);
     return running;
@@ -47,6 +50,8 @@ export interface Snapshot {
   show: () => void;
   /** The last question, if a worker has yet to continue its answer. */
   growing: string | undefined;
+  /** The last question, if its answer has ended or paused without an error. */
+  answered: string | undefined;
 }
 
 interface Page {
@@ -88,6 +93,11 @@ export async function mirror(table: ChatTable, page: Page, signal: AbortSignal):
       snapshot.show();
       // A stream that has timed out or was disconnected resumes only after a further change.
       if (snapshot.growing && (isNews || snapshot.growing !== activity.question)) page.resume();
+      if (snapshot.answered && snapshot.answered === activity.failed) {
+        // This clears the error of `useChat`, as after a redrive.
+        activity.failed = undefined;
+        page.resume();
+      }
     }
   }
 

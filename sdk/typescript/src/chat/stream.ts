@@ -70,7 +70,8 @@ export async function writeAnswer(
   let [hasBegun, sent] = [false, { attempt: "", transient: 0 }];
   for await (const now of progress(source, signal)) {
     const { message, live, isLast } = view(source, now);
-    if (!hasBegun && !isLast && !live && !now.answer) continue;
+    // `history` has shown a stopped answer as ended, so its calls must not seem to run again.
+    if (!hasBegun && !isLast && (now.stopped || (!live && !now.answer))) continue;
     if (!hasBegun || isLast) await abortable(source.prepare(), signal);
     if (!hasBegun) send({ type: "start", messageId: answerId(source.question) });
     hasBegun = true;

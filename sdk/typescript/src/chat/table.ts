@@ -10,6 +10,7 @@ import { DuetError } from "../errors.js";
 import { approvals, EMPTY, isRunning, type Approval, type ChatMessage } from "../parts.js";
 import { literal, parts, qualified } from "../sql.js";
 import { json, type FileCell } from "../values.js";
+import { pause } from "../waiting.js";
 import { JOB_FAILED, JOB_GONE, standingOf } from "./jobs.js";
 
 export interface MessageRow {
@@ -99,6 +100,8 @@ function isRefusal(error: unknown): boolean {
 const ORDERED_ROWS_MAX = 10_000;
 /** The number of latest questions at which `stop` looks first, and at which `denyBefore` looks. */
 const RECENT_QUESTIONS = 8;
+/** The time for which `stop` waits for a rate limit to admit its marks. Then it throws. */
+const LIMITED_MAX_SECONDS = 10;
 
 /** The stored messages of one chat, and the jobs that answer them. */
 export class ChatTable {
@@ -112,6 +115,8 @@ export class ChatTable {
     readonly client: Client,
     private readonly tables: Tables,
     readonly chatId: string,
+    /** The cancelled questions whose marks have failed. They are read as stopped. */
+    private readonly unmarked: Set<string>,
   ) {
     this.name = tables.messages;
     this.#table = qualified(this.name);
@@ -228,8 +233,22 @@ export class ChatTable {
     // A failure here must not prevent the stop.
     const unapproved = await this.#unapproved(waiting).catch(() => undefined);
     // In this order, a chat never looks stopped while a job still holds up its next question.
-    if ((await this.cancel()) && unapproved) await this.#markUnapproved(unapproved);
-    await this.markStopped(waiting);
+    const isCancelled = await this.cancel();
+    for (let waited = 0; ;) {
+      try {
+        if (isCancelled && unapproved) await this.#markUnapproved(unapproved);
+        return await this.markStopped(waiting);
+      } catch (error) {
+        // No worker will answer these, so their streams must end without the marks too.
+        if (isCancelled) for (const id of waiting) this.unmarked.add(id);
+        if (!(error instanceof DuetError) || error.code !== "RATE_LIMIT_EXCEEDED") throw error;
+        const seconds = error.retryAfter ?? 1;
+        waited += seconds;
+        // The client itself has repeated a retryable one.
+        if (error.retryable || waited > LIMITED_MAX_SECONDS) throw error;
+        await pause(seconds);
+      }
+    }
   }
 
   async markStopped(ids: string[]): Promise<void> {
@@ -303,7 +322,7 @@ export class ChatTable {
     const sql = `SELECT * FROM ${this.#table} WHERE chat_id = ${literal(this.chatId)} ${rest}`;
     const { rows, columns } = await this.client.sql<MessageRow>(sql);
     this.hasMessages = columns.includes("ui_message");
-    return rows;
+    return rows.map((row) => (this.unmarked.has(row.id) ? { ...row, stopped: true } : row));
   }
 
   async #role(): Promise<string> {

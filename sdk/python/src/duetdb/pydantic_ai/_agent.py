@@ -1,6 +1,7 @@
 """The handler. pydantic-ai runs its own loop, and its hooks lead each call through a step."""
 
 import inspect
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -18,11 +19,12 @@ from pydantic_ai.agent import AbstractAgent
 from pydantic_ai.capabilities import (
     AbstractCapability,
     CapabilityOrdering,
+    RawToolArgs,
     ReinjectSystemPrompt,
     WrapModelRequestHandler,
     WrapToolExecuteHandler,
 )
-from pydantic_ai.exceptions import ModelHTTPError
+from pydantic_ai.exceptions import ModelHTTPError, ToolFailed
 from pydantic_ai.messages import ModelResponse, ToolCallPart, ToolResultEvent
 from pydantic_ai.models import ModelRequestContext
 from pydantic_graph import End
@@ -49,6 +51,7 @@ def chat_agent(
     deps: Callable[[AsyncJob], object] = lambda job: job,
     max_turns: int = 10,
     history_messages: int = 20,
+    history_characters: int = 200_000,
     approval_timeout_seconds: float = 86400,
     stall_seconds: float = 120,
     on_error: Callable[[Exception], str] = lambda _: "An error occurred.",
@@ -67,6 +70,7 @@ def chat_agent(
         raise TypeError("tables must be a dict with the names of `messages` and `tokens`")
     _check_range("max_turns", max_turns, 1, _COUNT_MAX)
     _check_range("history_messages", history_messages, 0, _COUNT_MAX)
+    _check_range("history_characters", history_characters, 0, math.inf)
     _check_range("approval_timeout_seconds", approval_timeout_seconds, 0.0, _WAIT_MAX_SECONDS)
     _check_range("stall_seconds", stall_seconds, 0.001, _WAIT_MAX_SECONDS)
 
@@ -77,7 +81,14 @@ def chat_agent(
         durable = _Durable(answer, ModelSteps(answer, stall_seconds), tools)
         try:
             chosen = agent if isinstance(agent, AbstractAgent) else await _awaited(agent(job))
-            await _converse(chosen, await _awaited(deps(job)), durable, max_turns, history_messages)
+            await _converse(
+                chosen,
+                await _awaited(deps(job)),
+                durable,
+                max_turns,
+                history_messages,
+                history_characters,
+            )
         except Cancelled:
             answer.finish(is_stopped=True)
         except Exception as error:
@@ -120,6 +131,18 @@ class _Durable(AbstractCapability[Any]):
         check_complete(request_context.model, response)
         return response
 
+    async def before_tool_validate(
+        self,
+        ctx: RunContext[Any],
+        *,
+        call: ToolCallPart,
+        tool_def: ToolDefinition,
+        args: RawToolArgs,
+    ) -> RawToolArgs:
+        if self.answer.cut_by:
+            raise ToolFailed("The call was cut off, and has not run.")
+        return args
+
     async def wrap_tool_execute(
         self,
         ctx: RunContext[Any],
@@ -150,10 +173,17 @@ class _AskUser(AbstractCapability[Any]):
 
 
 async def _converse(
-    agent: AnyAgent, deps: object, durable: _Durable, max_turns: int, history_messages: int
+    agent: AnyAgent,
+    deps: object,
+    durable: _Durable,
+    max_turns: int,
+    history_messages: int,
+    history_characters: int,
 ) -> None:
     answer, tools, turns = durable.answer, durable.tool_steps, 0
-    history, question = await conversation(answer.job, answer.tables["messages"], history_messages)
+    history, question = await conversation(
+        answer.job, answer.tables["messages"], history_messages, history_characters
+    )
     with agent.parallel_tool_call_execution_mode("sequential"):
         async with agent.iter(
             question,

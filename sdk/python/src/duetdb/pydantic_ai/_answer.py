@@ -33,6 +33,8 @@ class Answer:
         self.job = job
         self.tables = tables
         self.message = empty_message()
+        #: The finish reason of the latest turn, if that was cut off.
+        self.cut_by: str | None = None
 
     def continued(self, chunks: Iterable[Part]) -> ChatMessage:
         """Returns a copy of the message with these chunks."""
@@ -63,6 +65,9 @@ class Answer:
         """Stores the final answer together with the acknowledgement."""
         message = ended(self.message)
         message.pop("unfinished", None)
+        # Only the last turn sets it, because no chunk takes metadata back from a page.
+        if self.cut_by and not is_stopped:
+            message["metadata"] = {"finishReason": self.cut_by}
         self.job._lease.writes.add(self.reply(message, is_stopped=is_stopped), {})
 
     async def fail(self, text: str) -> None:

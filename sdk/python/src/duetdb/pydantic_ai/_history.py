@@ -27,8 +27,8 @@ from .._values import File, Row
 
 # A longer question is cut.
 _QUESTION_MAX_CHARACTERS = 100_000
-# The history ends before the message that exceeds this.
-_HISTORY_MAX_CHARACTERS = 200_000
+# The same for an earlier question that has failed.
+_FAILED_MAX_CHARACTERS = 500
 # The longer result of an earlier tool is cut, so that it does not displace its whole answer.
 _RESULT_MAX_CHARACTERS = 50_000
 # A file beyond these limits is replaced by a note.
@@ -45,7 +45,7 @@ _EARLIER = """
 
 
 async def conversation(
-    job: AsyncJob, table: str, count: int
+    job: AsyncJob, table: str, count: int, max_characters: int
 ) -> tuple[list[ModelMessage], list[UserContent]]:
     """Returns the turns of at most `count` earlier rows, and the content of the job's question."""
     questions = _Questions(job, table)
@@ -54,16 +54,16 @@ async def conversation(
     history: list[ModelMessage] = []
     characters = 0
     rows = await job.query(sql, [job.row["chat_id"], job.row["id"]], as_user=job.user or job.writer)
-    # A file that the provider has refused must not fail all later questions too.
+    # A text or a file that the provider has refused must not fail all later questions too.
     failed = {row["reply_to"] for row in rows if row["error"]}
     for row in rows:
         is_answer = row["reply_to"] is not None or row["author"] in ("agent", "assistant")
+        reader = _Questions(job, table, have_failed=True) if row["id"] in failed else questions
         turns = list(_turns(row)) if is_answer else []
-        characters += _characters(turns) if is_answer else len(_text(row))
-        if characters > _HISTORY_MAX_CHARACTERS:
+        characters += _characters(turns) if is_answer else len(reader.text(row))
+        if characters > max_characters:
             break
         if not is_answer:
-            reader = _Questions(job, table, files=0) if row["id"] in failed else questions
             turns = [ModelRequest([UserPromptPart(await reader.content(row))])]
         history[:0] = turns
     if history and isinstance(history[0], ModelResponse):
@@ -74,14 +74,18 @@ async def conversation(
 class _Questions:
     """Reads questions with their files. Those that it reads first get the room for files."""
 
-    def __init__(self, job: AsyncJob, table: str, files: int = _FILES_MAX) -> None:
+    def __init__(self, job: AsyncJob, table: str, *, have_failed: bool = False) -> None:
         self._job = job
         self._table = table
-        self._files_left = files
+        self._files_left = 0 if have_failed else _FILES_MAX
         self._bytes_left = _FILES_MAX_BYTES
+        self._characters = _FAILED_MAX_CHARACTERS if have_failed else _QUESTION_MAX_CHARACTERS
+
+    def text(self, row: Row) -> str:
+        return _cut(str(row["body"] or ""), self._characters)
 
     async def content(self, row: Row) -> list[UserContent]:
-        content: list[UserContent] = [_text(row)] if _text(row).strip() else []
+        content: list[UserContent] = [text] if (text := self.text(row)).strip() else []
         if isinstance(row.get("attachment"), File):
             content.append(await self._stored(row["attachment"]))
         files = [part for part in _parts(row) if part["type"] == "file"]
@@ -138,8 +142,8 @@ def _file(name: str, kind: str = "", data: bytes | None = None) -> UserContent:
     return f"{name}:\n{data.decode(errors='replace')}"
 
 
-def _text(row: Row) -> str:
-    return str(row["body"] or "")[:_QUESTION_MAX_CHARACTERS]
+def _cut(text: str, characters: int) -> str:
+    return f"{text[:characters]} (The rest is not shown.)" if len(text) > characters else text
 
 
 def _parts(row: Row) -> list[Part]:
@@ -182,9 +186,7 @@ def _result(name: str, part: Part) -> ToolReturnPart:
     if part["state"] != "output-available":
         return ToolReturnPart(name, part.get("errorText") or NO_RESULT, call_id, outcome="failed")
     text = output if isinstance(output, str) else dumps(output)
-    if len(text) > _RESULT_MAX_CHARACTERS:
-        text = f"{text[:_RESULT_MAX_CHARACTERS]} (The rest is not shown.)"
-    return ToolReturnPart(name, text, call_id)
+    return ToolReturnPart(name, _cut(text, _RESULT_MAX_CHARACTERS), call_id)
 
 
 def _characters(turns: list[ModelMessage]) -> int:

@@ -15,6 +15,7 @@ from pydantic_ai.ui.vercel_ai import VercelAIAdapter, VercelAIEventStream
 
 from .._chunks import to_chunk
 from .._errors import Cancelled
+from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
 from ._answer import Answer, revised
 
@@ -38,6 +39,7 @@ class ModelSteps:
         self._outcome = {}
         self._outcome = await self._answer.job.step("model", partial(self._stream, open_stream))
         self._answer.message = self._show(self._outcome)
+        self._answer.cut_by = _CUT.get(self._outcome.get("response", {}).get("finish_reason"))
         return str(self._outcome["id"])
 
     async def request(self, send: Callable[[], Awaitable[ModelResponse]]) -> ModelResponse:
@@ -54,8 +56,8 @@ class ModelSteps:
             self._outcome = {"retry": retry.message}
             raise
         [dumped] = ModelMessagesTypeAdapter.dump_python([response], mode="json")
-        self._outcome = {"response": dumped}
-        return response
+        self._outcome = {"response": _repaired(dumped)}
+        return response if self._outcome["response"] == dumped else _response(self._outcome)
 
     async def _stream(self, open_stream: OpenStream) -> dict[str, Any]:
         answer, job = self._answer, self._answer.job
@@ -100,9 +102,19 @@ class ModelSteps:
         dumped = VercelAIAdapter.dump_messages(responses)
         parts = [to_chunk(part) for each in dumped for part in each.parts]
         message = revised(self._answer.message)
-        if responses and (reason := _CUT.get(responses[0].finish_reason)):
-            message["metadata"] = {"finishReason": reason}
         return message | {"parts": [*message["parts"], {"type": "step-start"}, *parts]}
+
+
+def _repaired(dumped: dict[str, Any]) -> Any:
+    """Returns a copy of a response without half characters, in which each call has its own id."""
+    response = loads(join_surrogates(dumps(dumped)))
+    taken = set()
+    for at, part in enumerate(response["parts"]):
+        if part["part_kind"] == "tool-call":
+            while part["tool_call_id"] in taken:
+                part["tool_call_id"] += f"_{at}"
+            taken.add(part["tool_call_id"])
+    return response
 
 
 def _response(outcome: dict[str, Any]) -> ModelResponse:

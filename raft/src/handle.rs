@@ -379,7 +379,18 @@ impl Raft {
     /// Waits until no transfer of the leadership is running. The next planned one waits for the
     /// returned value to be dropped, for at most [`crate::limits::TRANSFER_DELAY_MAX_MS`].
     pub async fn delay_transfers(&self) -> TransferDelay {
-        self.replica.transfers.delays().take().await
+        let delay = self.replica.transfers.delays().take().await;
+        // A transfer ends when the metrics show the successor. `leadership` follows them later, and
+        // until then the caller would begin its work in the term that is over.
+        let core = self.replica.transfers.members().core();
+        let term = crate::consensus::read_metrics(core, |metrics| metrics.current_term);
+        // The wait fails only if the node stops.
+        drop(
+            self.leadership_watch()
+                .wait_for(|now| now.term >= term)
+                .await,
+        );
+        delay
     }
 
     /// Stops this node from leading until it is restarted: it transfers its leadership now and

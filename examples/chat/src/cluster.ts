@@ -21,7 +21,7 @@ export async function startCluster(
   const addresses = await freeAddresses(6);
   const [http, rpc] = [addresses.slice(0, 3), addresses.slice(3)];
   const nodes = http.map((address) => `http://${address}`);
-  const password = randomUUID();
+  const password = process.env.DUET_ROOT_PASSWORD || randomUUID();
   const variables = { DUET_ROOT_PASSWORD: password, DUET_CLUSTER_SECRET: randomUUID() };
   for (const [at, url] of nodes.entries()) {
     const data = join(directory, `node-${at + 1}`);

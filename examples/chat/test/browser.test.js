@@ -13,6 +13,7 @@ import { Client } from "duetdb";
 
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
 
+const DUET_ROOT_PASSWORD = "correct horse battery";
 const PNG =
   "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
 
@@ -79,7 +80,7 @@ describe("with a model", () => {
     await once(model.listen(0, "127.0.0.1"), "listening");
     browser = await launchBrowser();
     const OPENAI_BASE_URL = `http://127.0.0.1:${model.address().port}/v1`;
-    example = await startExample({ OPENAI_BASE_URL, OPENAI_MODEL: "test" });
+    example = await startExample({ OPENAI_BASE_URL, OPENAI_MODEL: "test", DUET_ROOT_PASSWORD });
   });
 
   after(async () => {
@@ -121,10 +122,17 @@ describe("with a model", () => {
     return page;
   }
 
-  /** Returns a client that sends any SQL as a user. */
+  /** Returns a client that lists each of its statements for a moment, so that policies decide. */
   async function connect(user) {
     const { nodes } = await (await fetch(`${example.url}config.json`)).json();
-    return new Client(nodes, { user, password: "correct horse" });
+    const db = new Client(nodes, { user, password: "correct horse" });
+    const root = new Client(nodes, { user: "root", password: DUET_ROOT_PASSWORD });
+    await assert.rejects(db.sql("SELECT 1"), { reason: "NOT_LISTED" });
+    async function sql(text, params) {
+      await root.sql(`ALLOW STATEMENT probe AS ${text}`);
+      return db.sql(text, params).finally(() => root.sql("DROP STATEMENT probe"));
+    }
+    return { sql, live: db.live.bind(db) };
   }
 
   /** Returns the pages of alice and bob, in a new room that alice owns. */

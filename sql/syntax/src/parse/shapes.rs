@@ -8,6 +8,7 @@ use types::Result;
 use super::dialect::BoundedDialect;
 use super::reserved::RESERVED;
 use super::tokens::{of_tokenizer, string_of};
+use super::{distances, json};
 use crate::limits::{ALLOWED_STATEMENT_MAX_BYTES, ALLOWED_VALUES_MAX};
 use crate::names::SYSTEM_NAMESPACE;
 use crate::statement::param_number;
@@ -81,13 +82,12 @@ impl Shape {
     /// # Errors
     /// `INVALID_SQL` if a string, a name or a comment does not end.
     pub fn all(text: &str) -> Result<Vec<Shape>> {
-        let tokens = Tokenizer::new(&BoundedDialect::new(), text).tokenize();
+        let tokens = Tokenizer::new(&BoundedDialect::new(), text).tokenize_with_location();
+        // sqlparser splits operators such as `<->`, whose parts an entry must not separate.
+        let tokens = distances::operators(json::operators(tokens.map_err(of_tokenizer)?));
+        let tokens = tokens.into_iter().map(|spanned| spanned.token);
         let (mut all, mut pieces) = (Vec::new(), Vec::new());
-        for token in tokens
-            .map_err(of_tokenizer)?
-            .into_iter()
-            .chain([Token::SemiColon])
-        {
+        for token in tokens.chain([Token::SemiColon]) {
             match token {
                 Token::SemiColon if !pieces.is_empty() => {
                     all.push(Shape(std::mem::take(&mut pieces)));
@@ -312,6 +312,16 @@ mod tests {
             let admits = |sent: &&&str| shape(entry).admits(&shape(sent), &|a, b| a + b == 3);
             assert_eq!(admitted.iter().find(|sent| !admits(sent)), None);
             assert_eq!(refused.iter().find(admits), None);
+        }
+    }
+
+    #[test]
+    fn an_entry_keeps_an_operator_together() {
+        for operator in ["<->", "<+>", "<=>", "?|", "?&", "?"] {
+            let sent = shape(&format!("SELECT a {operator} 'x' FROM t"));
+            let entry = sent.entry().unwrap();
+            assert_eq!(entry, format!("select a {operator} $1 from t"));
+            assert!(shape(&entry).admits(&sent, &|_, _| false));
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use sql::statement::UserStatements;
 use sql::{ArrowWriter, Param, Portion, ResultColumn, RowStream, Statement};
 use storage::Snapshot;
 use tokio::sync::mpsc;
@@ -26,10 +27,10 @@ use super::values::bound::{JsonArray, missing_sql};
 use super::values::params;
 use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
 use crate::call::Call;
-use crate::consensus::{Consensus, stopping};
+use crate::consensus::{Consensus, stopping, too_late};
 use crate::counters::Metrics;
 use crate::handler::{CallContext, Handler, OpensStream};
-use crate::limits::RESULT_STREAM_MAX_MS;
+use crate::limits::{LISTED_DEADLINE_MAX_MS, RESULT_STREAM_MAX_MS};
 use crate::memory::{Responses, Unsent};
 use crate::operation::Operation;
 
@@ -88,6 +89,11 @@ impl SqlService {
         stop: BoxFuture<'static, ()>,
     ) -> Result<ResultStream> {
         let rows_timeout = call.deadline.saturating_duration_since(Instant::now());
+        let longest_ms = match self.statements_of_user(&call.caller()?.user)? {
+            UserStatements::Listed => LISTED_DEADLINE_MAX_MS,
+            UserStatements::Any | UserStatements::Log => RESULT_STREAM_MAX_MS,
+        };
+        let until = Instant::now() + Duration::from_millis(longest_ms);
         let request: SqlRequest = call.json()?;
         let text = request.sql.ok_or_else(missing_sql)?;
         let given = request.params.as_deref().unwrap_or_default();
@@ -157,6 +163,7 @@ impl SqlService {
             made,
             client,
             rows_timeout,
+            until,
             kind,
             metrics: Arc::clone(&self.metrics),
         };
@@ -356,6 +363,8 @@ struct Relay {
     client: mpsc::Sender<ResultPart>,
     /// Longest time to wait for the next rows of the query.
     rows_timeout: Duration,
+    /// The time at which the query ends, even if it still returns rows.
+    until: Instant,
     /// Kind of the statement.
     kind: &'static str,
     metrics: Arc<Metrics>,
@@ -364,12 +373,16 @@ struct Relay {
 impl Relay {
     /// Passes on all parts. Stops early if the client has disconnected or stops reading.
     async fn run(mut self, first: ResultPart, mut stop: BoxFuture<'static, ()>) {
-        let until = Instant::now() + Duration::from_millis(RESULT_STREAM_MAX_MS);
+        let mut end = Box::pin(tokio::time::sleep_until(self.until.into()));
         let stall_max = Duration::from_millis(RESULT_STALL_MAX_MS);
         let mut part = first;
         while matches!(part, ResultPart::Rows(_)) {
             let sent = tokio::select! {
                 biased;
+                () = &mut end => {
+                    part = ResultPart::Failed(too_late("the statement timed out"));
+                    break;
+                }
                 sent = tokio::time::timeout(stall_max, self.client.send(part)) => sent,
                 error = self.listed.cancelled() => {
                     part = ResultPart::Failed(error);
@@ -384,7 +397,7 @@ impl Relay {
                     return;
                 }
             }
-            let deadline = (Instant::now() + self.rows_timeout).min(until);
+            let deadline = (Instant::now() + self.rows_timeout).min(self.until);
             let next = tokio::select! {
                 biased;
                 error = self.listed.cancelled() => Err(error),

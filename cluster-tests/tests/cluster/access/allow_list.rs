@@ -222,6 +222,25 @@ async fn a_listed_statement_keeps_its_namespace_and_its_limits() {
 }
 
 #[tokio::test]
+async fn a_streamed_result_ends_at_the_longest_deadline() {
+    let (cluster, root, ann) = start(1).await;
+    let endless = "SELECT n FROM generate_series(1, 1000000000000) n WHERE n % 100 = 0";
+    root.ok(&format!("{LISTED}; ALLOW STATEMENT endless AS {endless}"))
+        .await;
+    let request = cluster_tests::http::client_trusting(None)
+        .post(format!("{}{SQL}", cluster.urls().remove(0)))
+        .header("Authorization", ann.bearer())
+        .header("Accept", "application/x-ndjson")
+        .body(json!({"sql": endless}).to_string());
+    let (mut response, mut tail) = (request.send().await.unwrap(), Vec::<u8>::new());
+    while let Ok(Some(chunk)) = response.chunk().await {
+        tail.drain(..tail.len().saturating_sub(1_000));
+        tail.extend_from_slice(&chunk);
+    }
+    assert!(String::from_utf8_lossy(&tail).contains("DEADLINE_EXCEEDED"));
+}
+
+#[tokio::test]
 async fn the_log_of_all_nodes_writes_the_list_without_values() {
     let (cluster, root, ann) = start(3).await;
     root.ok("ALTER SYSTEM SET user_statements = 'log'").await;

@@ -185,6 +185,29 @@ def add(title: str):
     tool_call().job.write(TODO, [title])
 
 
+@pytest.mark.parametrize("change", ["free", "guarded", "invalid", "removed"])
+def test_stored_outcomes_hold_when_an_agent_changes(alice, llm, serve, change):
+    def refuse(ctx: RunContext, title: str):
+        raise ModelRetry("No")
+
+    def named(name, **options):
+        return Tool(add, name=name, **options)
+
+    names = ["ran", "refused", "denied", "approved"]
+    ask(alice, question := script([[name, {"title": name}] for name in names], "Done"))
+    asking = [named(name, requires_approval=True) for name in names[2:]]
+    serve(with_tools(named("ran"), named("refused", args_validator=refuse), *asking))
+    respond(alice, {"approved": False}, {"approved": True})
+    options = {"guarded": {"requires_approval": True}, "invalid": {"args_validator": refuse}}
+    changed = [named(name, **options.get(change, {})) for name in names[:3]]
+    serve(with_tools(*([] if change == "removed" else changed), named("approved")))
+    states = ["output-available", "output-error", "output-denied", "output-available"]
+    assert (calls(alice, "state"), todos(alice)) == (states, ["approved", "ran"])
+    sent = llm("requests", question)[-1]["messages"]
+    results = {each["tool_call_id"]: each["content"] for each in sent if each["role"] == "tool"}
+    assert (results["call_0_0"], answer(alice)["body"]) == (results["call_0_3"], "Done")
+
+
 def test_a_turn_that_is_cut_off_runs_no_call(alice, serve):
     cut = {"calls": [[name, {"title": "half"}] for name in ["add", "asks"]], "finish": "length"}
     for finish, metadata in [("stop", None), ("length", {"finishReason": "length"})]:

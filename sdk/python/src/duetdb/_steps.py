@@ -205,6 +205,10 @@ class Steps:
             raise RetryLater(0)
         return None
 
+    def result_of(self, name: str) -> Any:
+        """Returns the result that an earlier run has stored, or None. A step must have returned."""
+        return self._stored.get(name, {}).get("result")
+
     async def _finish_woken(self, wait: Wait) -> None:
         """Lets the wait that has woken the job win against a step that has not begun."""
         async with self._order.requests:

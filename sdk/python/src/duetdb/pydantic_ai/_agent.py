@@ -152,7 +152,7 @@ class _Durable(AbstractCapability[Any]):
         args: dict[str, Any],
         handler: WrapToolExecuteHandler,
     ) -> Any:
-        return await self.tool_steps.execute(call, partial(handler, args))
+        return await self.tool_steps.execute(call, partial(handler, args), ctx.tool_call_approved)
 
 
 @dataclass
@@ -199,7 +199,8 @@ async def _converse(
                 if Agent.is_model_request_node(node):
                     if (turns := turns + 1) > max_turns:
                         raise Reject(f"the model has not finished within {max_turns} turns")
-                    tools.begin_turn(await durable.model_steps.turn(partial(node.stream, run.ctx)))
+                    turn_id, calls = await durable.model_steps.turn(partial(node.stream, run.ctx))
+                    await tools.begin_turn(turn_id, calls)
                 elif Agent.is_call_tools_node(node):
                     async with node.stream(run.ctx) as events:
                         async for event in events:

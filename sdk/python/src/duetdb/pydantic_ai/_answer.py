@@ -47,10 +47,15 @@ class Answer:
         """Returns the part of a call in this turn, unless its tool is hidden from the page."""
         return MessageBuilder(self.message).call(call_id)
 
-    async def add(self, name: str, chunks: list[Part]) -> None:
-        """Adds chunks to the message, and stores it in a step."""
+    async def add(self, name: str, chunks: list[Part], result: object = None) -> None:
+        """Adds chunks to the message, and stores it in a step with this result."""
+
+        def store() -> object:
+            self.write(message)
+            return result
+
         message = revised(self.continued(chunks))
-        await self.job.step(name, lambda: self.write(message))
+        await self.job.step(name, store)
         self.message = message
 
     def write(self, message: ChatMessage) -> None:

@@ -9,7 +9,12 @@ from typing import Any, TypeAlias
 from uuid import uuid4
 
 from pydantic_ai.exceptions import ModelRetry, SkipModelRequest
-from pydantic_ai.messages import AgentStreamEvent, ModelMessagesTypeAdapter, ModelResponse
+from pydantic_ai.messages import (
+    AgentStreamEvent,
+    ModelMessagesTypeAdapter,
+    ModelResponse,
+    ToolCallPart,
+)
 from pydantic_ai.result import AgentStream
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter, VercelAIEventStream
 
@@ -34,13 +39,14 @@ class ModelSteps:
         # The `response` of this turn, or the text of the `retry` with which a hook has refused it.
         self._outcome: dict[str, Any] = {}
 
-    async def turn(self, open_stream: OpenStream) -> str:
-        """Calls the model unless the turn is stored. Returns the random id of the turn."""
+    async def turn(self, open_stream: OpenStream) -> tuple[str, list[ToolCallPart]]:
+        """Calls the model unless the turn is stored. Returns the turn's random id and its calls."""
         self._outcome = {}
         self._outcome = await self._answer.job.step("model", partial(self._stream, open_stream))
         self._answer.message = self._show(self._outcome)
         self._answer.cut_by = _CUT.get(self._outcome.get("response", {}).get("finish_reason"))
-        return str(self._outcome["id"])
+        calls = _response(self._outcome).tool_calls if "response" in self._outcome else []
+        return str(self._outcome["id"]), calls
 
     async def request(self, send: Callable[[], Awaitable[ModelResponse]]) -> ModelResponse:
         """Gives the agent the stored outcome of this turn, or notes a new one."""

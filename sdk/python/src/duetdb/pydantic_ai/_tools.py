@@ -4,7 +4,7 @@ import asyncio
 import logging
 import re
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from hashlib import sha256
@@ -34,7 +34,8 @@ from ._answer import Answer, revised
 
 log = logging.getLogger("duetdb")
 
-#: The result of a tool's step. Its one field is `result`, `retry`, `error` or `needs_approval`.
+#: The result of a call's step. Its one field is `result`, `retry`, `error` or `needs_approval`,
+#: or the `chunks` that show the outcome of a call whose tool has not run.
 Outcome: TypeAlias = dict[str, Any]
 Execute: TypeAlias = Callable[[], Awaitable[Any]]
 
@@ -78,36 +79,94 @@ class ToolSteps:
         # The names of this turn's calls by their ids. Another turn can use the same ids.
         self._names: dict[str, str] = {}
         self._uses: Counter[str] = Counter()
-        self._deferred: set[str] = set()
+        # The latest outcomes of this turn's calls, and the user's decisions, by the same ids.
+        self._outcomes: dict[str, Outcome] = {}
+        self._decisions: dict[str, bool | ToolDenied] = {}
 
-    def begin_turn(self, turn_id: str) -> None:
-        self._turn_id, self._names = turn_id, {}
+    async def begin_turn(self, turn_id: str, calls: list[ToolCallPart]) -> None:
+        """Restores the outcomes and the requests that earlier runs have stored for a turn.
 
-    async def execute(self, call: ToolCallPart, execute: Execute) -> ToolReturn[Any]:
+        They come before the agent's own checks, which can depend on data or code that has changed.
+        """
+        self._turn_id, self._names, self._outcomes, self._decisions = turn_id, {}, {}, {}
+        by_id = {call.tool_call_id: call for call in calls}
+        asked = [by_id.pop(each) for each in self._stored(f"ask:{turn_id}") or []]
+        await self._restore(by_id.values())
+        if asked:
+            await self._ask(asked)
+            await self._restore(asked)
+
+    async def execute(
+        self, call: ToolCallPart, execute: Execute, is_approved: bool
+    ) -> ToolReturn[Any]:
         """Returns or raises what the tool did, which runs only if that is not stored."""
-        steps, name = self._answer.job._steps, self._name(call)
-        own = f"{name}:approved" if name in self._deferred else name
-        with steps.running(own, execute, f"{name}/") as step:
-            if record := await steps.find(step):
-                outcome = record["result"]
-            else:
-                with steps.traced(step):
-                    outcome = await self._run(step, call, execute)
-        self._answer.message = await self._show(call, outcome)
+        steps, call_id = self._answer.job._steps, call.tool_call_id
+        if isinstance(denial := self._decisions.get(call_id), ToolDenied):
+            raise ToolFailed(denial.message)
+        if call_id not in self._outcomes or (is_approved and self._is_open(call_id)):
+            with steps.running(self._step(call_id), execute, f"{self._name(call_id)}/") as step:
+                if record := await steps.find(step):
+                    outcome = record["result"]
+                else:
+                    with steps.traced(step):
+                        outcome = await self._run(step, call, execute)
+            await self._note(call, outcome)
+        outcome = self._outcomes[call_id]
         if "needs_approval" in outcome:
-            self._deferred.add(name)
             raise ApprovalRequired
         if "retry" in outcome:
             raise ModelRetry(outcome["retry"])
-        if "error" in outcome:
-            raise ToolFailed(outcome["error"])
+        if "result" not in outcome:
+            raise ToolFailed(outcome.get("error", "The call was refused, and has not run."))
         return _result(outcome)
 
     async def note_result(self, result: ToolReturnPart) -> None:
-        """Shows the result of a call that has had no step, such as one with invalid input."""
-        self._answer.message = self._answer.continued(await self._chunks(result))
+        """Stores the result of a call that has had no step, such as one with invalid input."""
+        call_id = result.tool_call_id
+        if "result" in (outcome := self._outcomes.get(call_id, {})):
+            if result.outcome != "success":
+                # The agent refuses a call that has run. The model must get its result nevertheless.
+                result.content = _result(outcome).return_value
+                result.outcome, result.retry = "success", None
+        elif self._is_open(call_id) and self._decisions.get(call_id, True) is True:
+            chunks = await self._chunks(result)
+            for chunk in chunks:
+                if "errorText" in chunk:
+                    chunk["errorText"] = _short(chunk["errorText"])
+            await self._answer.add(self._step(call_id), chunks, {"chunks": chunks})
+            self._outcomes[call_id] = {"chunks": chunks}
 
     async def approve(self, calls: list[ToolCallPart]) -> DeferredToolResults:
+        """Returns the user's decisions. Calls that have a stored outcome need none."""
+        undecided = [call for call in calls if call.tool_call_id not in self._decisions]
+        if asked := [call for call in undecided if self._is_open(call.tool_call_id)]:
+            await self._ask(asked)
+        results = DeferredToolResults()
+        for call in calls:
+            results.approvals[call.tool_call_id] = self._decisions.get(call.tool_call_id, True)
+        return results
+
+    async def _restore(self, calls: Iterable[ToolCallPart]) -> None:
+        for call in calls:
+            name = self._name(call.tool_call_id)
+            if outcome := self._stored(f"{name}:approved") or self._stored(name):
+                await self._note(call, outcome)
+
+    async def _note(self, call: ToolCallPart, outcome: Outcome) -> None:
+        self._answer.message = await self._show(call, outcome)
+        self._outcomes[call.tool_call_id] = outcome
+
+    def _stored(self, name: str) -> Any:
+        return self._answer.job._steps.result_of(name)
+
+    def _is_open(self, call_id: str) -> bool:
+        return call_id not in self._outcomes or "needs_approval" in self._outcomes[call_id]
+
+    def _step(self, call_id: str) -> str:
+        """Returns the name of the next step of an open call."""
+        return self._name(call_id) + (":approved" if call_id in self._outcomes else "")
+
+    async def _ask(self, calls: list[ToolCallPart]) -> None:
         """Stores the requests, waits for the user's responses, and stores those."""
         answer, requests = self._answer, []
         ids = {call.tool_call_id: self._secret("approval", call) for call in calls}
@@ -124,20 +183,18 @@ class ToolSteps:
             # `useChat` sends no response while another call has no result.
             raise Reject("a hook of the agent must decide all deferred calls of a turn, or none")
         # With numbered names, a job whose code has changed could take this turn for another.
-        name = self._name(calls[0]).removeprefix("tool:")
-        await answer.add(f"ask:{name}", requests)
-        results, responses = DeferredToolResults(), []
+        await answer.add(f"ask:{self._turn_id}", requests, list(ids))
+        responses = []
         received = await asyncio.gather(*map(self._response, ids.values()))
         for call_id, response in zip(ids, received, strict=True):
             responses.append({"type": "tool-approval-response", "toolCallId": call_id} | response)
             denial = ToolDenied(response.get("reason") or ToolDenied().message)
-            results.approvals[call_id] = True if response["approved"] else denial
+            self._decisions[call_id] = True if response["approved"] else denial
             if not response["approved"]:
                 responses.append({"type": "tool-output-denied", "toolCallId": call_id})
         # After a stop at this point, an approved call must not be shown as denied.
         answer.message = answer.continued(responses)
-        await answer.add(f"approvals:{name}", [])
-        return results
+        await answer.add(f"approvals:{self._turn_id}", [])
 
     async def _response(self, approval_id: str) -> Part:
         job = self._answer.job
@@ -195,7 +252,9 @@ class ToolSteps:
 
     async def _show(self, call: ToolCallPart, outcome: Outcome) -> ChatMessage:
         if "needs_approval" in outcome:
-            return revised(self._answer.message)
+            return self._answer.message
+        if "chunks" in outcome:
+            return revised(self._answer.continued(outcome["chunks"]))
         part = ToolReturnPart(call.tool_name, None, call.tool_call_id)
         part.ui_visibility = call.ui_visibility
         if "result" in outcome:
@@ -216,8 +275,7 @@ class ToolSteps:
         chunks = adapter.handle_event(FunctionToolResultEvent(result))
         return [to_chunk(chunk) async for chunk in chunks]
 
-    def _name(self, call: ToolCallPart) -> str:
-        call_id = call.tool_call_id
+    def _name(self, call_id: str) -> str:
         if call_id not in self._names:
             # Some providers put a long signature into the id.
             fits = re.fullmatch(r"[\w.:-]{1,64}", call_id, re.ASCII)

@@ -121,6 +121,19 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await assertEqualsReload(alice, chat);
   });
 
+  test("a_failed_tool_gives_the_model_another_turn (while its worker stops)", async (t) => {
+    const { root, alice } = await setUp(0, { policies: true });
+    let runs = 0;
+    const pay = anyInput(() => [(runs += 1), worker.stop(), assert.fail("declined")]);
+    const agent = chatAgent({ tables, model, tools: { pay } });
+    const { worker, running } = work(t, root, agent, { concurrency: 1 });
+    await ask(alice, script({ calls: [["pay", {}]] }, DONE));
+    await running;
+    await drain(root, agent);
+    const [{ body }] = (await alice.sql("SELECT body FROM messages WHERE author = 'agent'")).rows;
+    assert.deepEqual([runs, body], [1, "Done"]);
+  });
+
   test("the_last_attempt_of_an_agent_stores_its_error", async (t) => {
     const toolApproval = { add: "user-approval" };
     const { root, ns, alice, chat, transport } = await start(t, { tools: { add }, toolApproval });

@@ -4,6 +4,7 @@ import type { ModelMessage, Tool } from "ai";
 
 import { DuetError, Reject, RetryLater } from "../errors.js";
 import { describe, isA } from "../failure.js";
+import { Job } from "../job.js";
 import { failed, type Part } from "../parts.js";
 import { json, repaired } from "../values.js";
 import type { StoredAnswer } from "./answer.js";
@@ -49,7 +50,11 @@ export async function runTool(
     const reason = isA(error, Error) ? String(error.message) : describe(error);
     const text = hasReturned ? `The tool has run, but nothing could be stored: ${reason}` : reason;
     const shown = repaired(text.slice(0, ERROR_MAX_CHARACTERS)) || "The tool has failed.";
+    // If a stopping worker returned the job here, the next one would call the tool again.
+    const { lease } = Job.internals(context.job);
+    lease.stopsBetweenSteps = false;
     await answer.step(name, () => ({ changed: { [call.at]: failed(part, shown) } }));
+    lease.stopsBetweenSteps = true;
   }
 }
 

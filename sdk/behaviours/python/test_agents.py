@@ -165,10 +165,11 @@ def test_the_last_attempt_of_an_agent_stores_its_error(root, alice, ns, llm, ser
     for fault, times in [("cut", 3), ("400", 1)]:
         questions[fault] = script([["note", {"title": fault}]], "Take 2.5 mg")
         llm("fault", questions[fault], turn=1, fault=fault, times=times)
+    questions["abort"] = script([["note", {"title": "abort"}]], {"text": "Ta", "finish": "abort"})
     for chat, question in questions.items():
         ask(alice, question, chat)
     finish()
-    assert [llm.turns(each) for each in questions.values()] == [[0, 1], [0, 1, 1, 1], [0, 1]]
+    assert [llm.turns(each) for each in questions.values()] == [[0, 1], [0, 1, 1, 1]] * 2
     for chat in questions:
         row = answer(alice, chat)
         assert (row["error"], row["body"]) == ("An error occurred.", "")
@@ -178,7 +179,7 @@ def test_the_last_attempt_of_an_agent_stores_its_error(root, alice, ns, llm, ser
     finish()
     row = answer(alice, "cut")
     assert (row["error"], row["body"]) == (None, "Take 2.5 mg")
-    assert todos(alice) == ["400", "cut", "endless", "endless"]
+    assert todos(alice) == ["400", "abort", "cut", "endless", "endless"]
 
 
 def add(title: str):
@@ -210,7 +211,8 @@ def test_stored_outcomes_hold_when_an_agent_changes(alice, llm, serve, change):
 
 def test_a_turn_that_is_cut_off_runs_no_call(alice, serve):
     cut = {"calls": [[name, {"title": "half"}] for name in ["add", "asks"]], "finish": "length"}
-    for finish, metadata in [("stop", None), ("length", {"finishReason": "length"})]:
+    for finish, reason in [("stop", None), ("length", "length"), ("eos", "other")]:
+        metadata = reason and {"finishReason": reason}
         ask(alice, script(cut, {"text": "Done", "finish": finish}))
         serve(with_tools(add, Tool(add, name="asks", requires_approval=True)))
         row = answer(alice)

@@ -1,6 +1,7 @@
 """Runs each call of the model as a step, and streams it to the page."""
 
 import asyncio
+import re
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
@@ -28,6 +29,8 @@ OpenStream: TypeAlias = Callable[[], AbstractAsyncContextManager[AgentStream[Any
 
 # The AI SDK's names of the reasons for which a provider cuts a response short.
 _CUT: dict[str | None, str] = {"length": "length", "content_filter": "content-filter"}
+# The providers' own finish reasons that report a failure. Others, such as `eos`, do not.
+_FAILED = re.compile("error|abort|cancel|fail|timeout|insufficient", re.IGNORECASE)
 
 
 class ModelSteps:
@@ -44,9 +47,9 @@ class ModelSteps:
         self._outcome = {}
         self._outcome = await self._answer.job.step("model", partial(self._stream, open_stream))
         self._answer.message = self._show(self._outcome)
-        self._answer.cut_by = _CUT.get(self._outcome.get("response", {}).get("finish_reason"))
-        calls = _response(self._outcome).tool_calls if "response" in self._outcome else []
-        return str(self._outcome["id"]), calls
+        response = _response(self._outcome) if "response" in self._outcome else ModelResponse([])
+        self._answer.cut_by = _cut_by(response)
+        return str(self._outcome["id"]), response.tool_calls
 
     async def request(self, send: Callable[[], Awaitable[ModelResponse]]) -> ModelResponse:
         """Gives the agent the stored outcome of this turn, or notes a new one."""
@@ -131,12 +134,22 @@ def _response(outcome: dict[str, Any]) -> ModelResponse:
 
 def check_complete(model: object, response: ModelResponse) -> None:
     """Raises ConnectionError if a provider's stream has ended before its response did."""
-    reason = response.finish_reason
-    if reason in ("stop", "tool_call") and _assumes_a_finish(model, response):
-        reason = (response.provider_details or {}).get("finish_reason")
+    reason: str | None = response.finish_reason
+    if reason in (None, "stop", "tool_call") and _assumes_a_finish(model, response):
+        reason = _raw_reason(response)
     # Models without a provider, such as those for tests, give no reason.
-    if reason == "error" or (reason is None and response.provider_url):
+    if _FAILED.search(reason) if reason else response.provider_url:
         raise ConnectionError("the model's stream has ended before its answer was complete")
+
+
+def _raw_reason(response: ModelResponse) -> str:
+    return str((response.provider_details or {}).get("finish_reason") or "")
+
+
+def _cut_by(response: ModelResponse) -> str | None:
+    if response.finish_reason is None and _raw_reason(response):
+        return "other"
+    return _CUT.get(response.finish_reason)
 
 
 def _assumes_a_finish(model: object, response: ModelResponse) -> bool:

@@ -268,13 +268,14 @@ def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):
         return chat_agent(agent, tables=TABLES, history_messages=5)
 
     open_call = {"type": "tool-pay", "toolCallId": "a", "state": "input-streaming"}
+    request = {"toolCallId": "b", "state": "approval-requested", "approval": {"id": "b"}}
     earlier = [
         ("0", "guest", None, "too old", None),
         ("1", "agent", None, "Welcome", None),
         ("2", "guest", None, "", [1]),
         ("3", "agent", "2", "", {"parts": [{"type": "step-start"}]}),
         ("4", "guest", None, "x" * 150_000, {"parts": [None, {"type": "file"}]}),
-        ("5", "agent", "4", "", {"parts": [open_call]}),
+        ("5", "agent", "4", "", {"parts": [open_call, open_call | request]}),
     ]
     insert = """INSERT INTO messages (chat_id, id, author, reply_to, body, ui_message, attachment)
                 VALUES ('c', $1, $2, $3, $4, $5::json, {})"""
@@ -297,7 +298,7 @@ def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):
     assert {"role": "assistant", "content": "Welcome"} in request["messages"]
     for text in ["Serve alice.", "stored text", "in line", readable[0], "without a result"]:
         assert text in sent
-    for text in ["too old", "forged", llm.url, "x" * 100_001]:
+    for text in ["too old", "forged", "denied", llm.url, "x" * 100_001]:
         assert text not in sent
     assert sent.count("cannot read") == len(others) + 1
 

@@ -160,7 +160,12 @@ def _turns(row: Row) -> Iterator[ModelMessage]:
     The adapter's `load_messages` would take a result that looks like a file for one, and fetch its
     URL. It also refuses fields that the TypeScript SDK stores.
     """
-    parts = ended({"parts": _parts(row)})["parts"]
+    parts, message = _parts(row), row.get("ui_message")
+    if not (isinstance(message, dict) and message.get("unfinished")):
+        # A program's own loop stores no approval before its tool runs, so the outcome is unknown.
+        unknown = {"state": "input-available"}
+        parts = [it | unknown if it.get("state") == "approval-requested" else it for it in parts]
+    parts = ended({"parts": parts})["parts"]
     for _, step in groupby(parts, lambda part: part["type"] == "step-start"):
         said: list[TextPart | ToolCallPart] = []
         results = []

@@ -61,6 +61,23 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await assertEqualsReload(alice, chat);
   });
 
+  test("an_open_page_gets_the_messages_of_others (beside a request for approval)", async (t) => {
+    const toolApproval = { add: "user-approval" };
+    const { root, ns, alice } = await start(t, { tools: { add }, toolApproval });
+    const note = "INSERT INTO messages (chat_id, author, body) VALUES ('c', 'agent', 'Hi')";
+    async function asked(title) {
+      const text = script({ calls: [["add", { title }]] }, DONE);
+      await (await load(alice)).chat.sendMessage({ text });
+      await root.sql(note, [], { asUser: ns });
+      return (await load(alice)).chat;
+    }
+    await respond(await asked("approved"), true);
+    const chat = await asked("ignored");
+    await chat.sendMessage({ text: "Next" });
+    assert.equal(chat.messages.at(-3).parts[1].state, "output-denied");
+    assert.deepEqual(await todos(alice), ["approved"]);
+  });
+
   test("a_tool_has_its_own_steps_and_waits", async (t) => {
     const keys = [];
     async function execute({ at }, { context: { job, idempotencyKey } }) {

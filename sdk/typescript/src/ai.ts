@@ -207,8 +207,14 @@ export class DuetChatTransport implements Transport {
       const asked = messageWithFile(question, urls.get(question));
       return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
-    const question = questions.findLast(isQuestion)?.id;
+    const asked = questions.findLast(isQuestion);
+    const question = asked?.id;
     const answer = answers.get(question ?? "");
+    if (answer && !isFinal(answer) && !asked?.stopped) {
+      // `useChat` sends only the responses in its last message, so the agent's own come before it.
+      const at = messages.findIndex(({ id }) => questionOf(id) === question);
+      messages.push(...messages.splice(at, 1));
+    }
     if (question !== undefined && (!isFinal(answer) || isDerived(answer))) {
       this.#unfinished.set(chatId, { question, messages });
     } else if (this.#unfinished.get(chatId)?.question !== question) {

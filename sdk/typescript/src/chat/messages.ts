@@ -157,8 +157,13 @@ export async function completeAnswers(
 ): Promise<void> {
   const end = messages.findLastIndex(({ role }) => role === "user");
   const start = Math.max(0, end - COMPLETED_MESSAGES);
-  const gaps = messages.slice(start, end).flatMap((asked, at) => {
-    const next = messages[start + at + 1];
+  // Messages that the agent has begun can come between a question and its answer.
+  const placeAfter = (asked: UIMessage): number => {
+    const at = messages.findIndex(({ id }) => id === answerId(rowIds.get(asked.id) ?? asked.id));
+    return at < 0 ? messages.indexOf(asked) + 1 : at;
+  };
+  const gaps = messages.slice(start, end).flatMap((asked) => {
+    const next = messages[placeAfter(asked)];
     if (asked.role !== "user" || !next) return [];
     if (next.role === "user") return [{ asked, question: rowIds.get(asked.id) ?? asked.id }];
     const question = questionOf(next.id);
@@ -175,8 +180,8 @@ export async function completeAnswers(
     if (!row) continue;
     const stored = open.find(({ id }) => id === question);
     const whole = messageWithFile(row, undefined, stored);
-    const at = messages.indexOf(asked) + 1;
-    if (at === 0) continue;
+    if (!messages.includes(asked)) continue;
+    const at = placeAfter(asked);
     if (!stored) partial.delete(question);
     const next = messages[at];
     if (next?.id === whole.id) {

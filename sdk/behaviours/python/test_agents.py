@@ -254,10 +254,13 @@ def test_an_agent_reads_a_shared_chat_as_the_writer(root, alice, ns, llm, serve)
         CREATE POLICY own ON posts USING (owner = current_user);
         INSERT INTO posts (id, chat_id, author, body) VALUES ('1', 'c', 'user', 'a secret');
         ALTER TOPIC {ns}.questions ADD SOURCE posts ON INSERT WHERE author = 'user'""")
-    alice.sql("INSERT INTO posts (id, chat_id, author, body) VALUES ('2', 'c', 'user', 'Tell')")
-    serve(lambda model: chat_agent(Agent(model), tables={"messages": "posts", "tokens": "words"}))
-    [request] = llm("requests", "Tell")
+    insert = "INSERT INTO posts (id, chat_id, author, body) VALUES ('2', 'c', 'user', $1)"
+    alice.sql(insert, [question := script([["add", {"title": "shared"}]])])
+    tools, tables = [Tool(add, requires_approval=True)], {"messages": "posts", "tokens": "words"}
+    serve(lambda model: chat_agent(Agent(model, tools=tools), tables=tables))
+    [request] = llm("requests", question)
     assert "a secret" not in str(request)
+    assert root.sql("SELECT * FROM posts WHERE reply_to = '2'")[0]["ui_message"]["shared"]
 
 
 def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):

@@ -6,7 +6,7 @@ import { after, describe, test } from "node:test";
 
 import { tool } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
-import { chatAgent, waitForApprovals } from "duetdb/ai";
+import { chatAgent, DuetChatTransport, waitForApprovals } from "duetdb/ai";
 import { z } from "zod";
 
 import {
@@ -117,6 +117,24 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await clock.sendMessage({ text: "Anybody?" });
     assert.deepEqual([clock.status, hasty.status], ["error", "streaming"]);
     await Promise.all([alice.signal("questions", "c", "go"), sending, resuming]);
+  });
+
+  test("a_slow_tool_does_not_fail_the_chat (of another reader)", async () => {
+    const { root, ns, alice } = await setUp();
+    await root.sql(`
+      CREATE TABLE posts (id TEXT PRIMARY KEY, chat_id TEXT, author TEXT, body TEXT, reply_to TEXT,
+        error TEXT, stopped BOOLEAN, ui_message JSON);
+      CREATE TABLE words (question TEXT, attempt TEXT, n INT, text TEXT, chunks TEXT,
+        PRIMARY KEY (question, attempt, n));
+      GRANT SELECT ON posts TO ROLE user;
+      ALTER TOPIC ${ns}.questions ADD SOURCE posts ON INSERT WHERE author = 'user' KEY (chat_id)`);
+    const shared = { messages: "posts", tokens: "words" };
+    const insert = "INSERT INTO posts (id, chat_id, author, body) VALUES ('1', 'c', 'user', $1)";
+    await root.sql(insert, [script({ calls: [["slow", {}]] })]);
+    const slow = anyInput((_, { job }) => job.waitFor("go"));
+    await drain(root, chatAgent({ tables: shared, model, tools: { slow } }));
+    const [, { parts, metadata }] = await new DuetChatTransport(alice, shared).history("c");
+    assert.deepEqual([parts.at(-1).state, metadata.error], ["input-available", null]);
   });
 
   test("a_failed_tool_gives_the_model_another_turn", async (t) => {

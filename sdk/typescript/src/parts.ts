@@ -8,6 +8,8 @@ export interface ChatMessage {
   metadata?: unknown;
   /** Marks a stored answer that its job will continue. The number grows with each store. */
   unfinished?: number;
+  /** Marks an unfinished answer in a SHARED table. Only the user who has asked can see its job. */
+  shared?: boolean;
   /** In a stored question, the `body` of the request of `useChat`. */
   body?: unknown;
   /** In its place, the reason why it could not be stored. */

@@ -53,7 +53,7 @@ export class StoredAnswer {
 
   /** Makes the answer final with the acknowledgement of a cancelled job. */
   stop(): void {
-    this.#write({ ...abandoned(this.message), unfinished: undefined }, true);
+    this.#write({ ...abandoned(this.message), unfinished: undefined, shared: undefined }, true);
   }
 
   /** Stores an error at once. It is no step, so that the job can fail again after a redrive. */
@@ -72,7 +72,8 @@ export class StoredAnswer {
   #after({ changed, metadata = this.message.metadata, isLast }: Change): ChatMessage {
     const parts = Object.assign([...this.message.parts], changed);
     const unfinished = isLast ? undefined : (this.message.unfinished ?? 0) + 1;
-    return defined({ ...this.message, parts, metadata, unfinished });
+    const shared = !isLast && this.job.user === undefined ? true : undefined;
+    return defined({ ...this.message, parts, metadata, unfinished, shared });
   }
 
   /** A question that has been deleted gets no row. After a redrive, this removes the error. */

@@ -17,7 +17,7 @@ import { ChunkWriter } from "./chunks.js";
 import { JOB_FAILED, JOB_GONE } from "./jobs.js";
 import { answerId, concluded } from "./messages.js";
 import { Silence } from "./silence.js";
-import { failedAnswer, isFinal, runsTool, type MessageRow } from "./table.js";
+import { failedAnswer, isFinal, needsOwnJob, runsTool, type MessageRow } from "./table.js";
 import type { Exchange, Sighting } from "./watch.js";
 
 /** Silence is counted in steps, so that a suspended page does not count its sleep. */
@@ -137,7 +137,7 @@ function judged(source: AnswerSource, followed: Exchange, { last }: Silence): Ex
     answer: failedAnswer(source.question, answer, error),
   });
   if (last.standing === "failed") return fail(JOB_FAILED);
-  if (answer?.ui_message?.unfinished && last.seconds >= STOPPING_SECONDS) return fail(JOB_GONE);
+  if (needsOwnJob(answer) && last.seconds >= STOPPING_SECONDS) return fail(JOB_GONE);
   // The group may not have read the question yet, or its job may have passed the work on.
   return followed;
 }

@@ -56,6 +56,11 @@ export function isFinal(answer: MessageRow | undefined): boolean {
   return !answer.ui_message?.unfinished && awaited(answer).length === 0;
 }
 
+/** Returns true if an answer can only be completed by a job that this user would see. */
+export function needsOwnJob(answer: MessageRow | undefined): boolean {
+  return Boolean(answer?.ui_message?.unfinished) && !answer?.ui_message?.shared;
+}
+
 /** Returns true if the job of an answer that is not final is at a call of a tool. */
 export function runsTool(answer: MessageRow | undefined): boolean {
   const message = answer?.ui_message;
@@ -156,7 +161,7 @@ export class ChatTable {
     for (const { id } of open) {
       const standing = standingOf(jobs, id);
       if (standing === "failed") errors.set(id, JOB_FAILED);
-      if (standing === "gone" && answers.get(id)?.ui_message?.unfinished) errors.set(id, JOB_GONE);
+      if (standing === "gone" && needsOwnJob(answers.get(id))) errors.set(id, JOB_GONE);
     }
     // A job may have stored its answer since the first read.
     const latest = await this.answers([...errors.keys()]);

@@ -64,6 +64,9 @@ class Answer:
 
     def reply(self, message: ChatMessage, *, is_stopped: bool = False) -> Statement:
         """Returns the statement that stores a message as the answer."""
+        if "unfinished" in message and self.job.user is None:
+            # Other readers cannot see the job, and must not conclude that it has ended.
+            message = message | {"shared": True}
         return self._statement(_REPLY, text_of(message), message, is_stopped)
 
     def finish(self, *, is_stopped: bool) -> None:

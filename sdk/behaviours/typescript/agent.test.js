@@ -236,6 +236,15 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     assert.doesNotMatch(sent, /ooo/);
   });
 
+  test("a_refused_question_does_not_fail_the_next (nor does a result)", async (t) => {
+    const odd = { ...anyInput(() => "a secret"), toModelOutput: () => assert.fail() };
+    const { chat } = await start(t, { tools: { odd } });
+    await chat.sendMessage({ text: script({ calls: [["odd", {}]] }, DONE) });
+    await chat.sendMessage({ text: "And now?" });
+    assert.deepEqual(outline(chat), ["You said: And now?"]);
+    assert.doesNotMatch(JSON.stringify(await lastPrompt("And now?")), /a secret/);
+  });
+
   test("a_stopped_answer_shows_as_stopped", async (t) => {
     const slow = anyInput((_, { job }) => job.waitFor("go"));
     const { alice, chat, transport } = await start(t, { tools: { slow } });

@@ -141,7 +141,7 @@ class Run {
   async #prompt(parts: Part[]): Promise<ModelMessage[]> {
     const { job, options } = this.context;
     this.#history ??= history(job, options);
-    return toPrompt(this.context, [...(await this.#history), { ...this.answer.message, parts }]);
+    return toPrompt(this.context, await this.#history, { ...this.answer.message, parts });
   }
 }
 

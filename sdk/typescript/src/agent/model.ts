@@ -23,6 +23,7 @@ export interface Context {
 const TRANSIENT_STATUSES = [408, 409, 429];
 /** The providers' own finish reasons that report a failure. Others, such as `eos`, do not. */
 const FAILED_FINISH = /error|abort|cancel|fail|timeout|insufficient/i;
+const UNREADABLE = { type: "text", value: "(The tool has run, but its result is lost.)" } as const;
 const harmless = new WeakSet<Error>();
 
 /** Marks an error whose own text users may see. */
@@ -35,9 +36,31 @@ export function textForUser(error: unknown): string {
   return harmless.has(error as Error) ? (error as Error).message : "the agent has failed";
 }
 
-export function toPrompt({ ai, tools }: Context, messages: ChatMessage[]): Promise<ModelMessage[]> {
-  const turns = messages.map((it) => ({ ...it, parts: wellFormedTurns(it.parts.map(settled)) }));
-  return ai.convertToModelMessages(turns as UIMessage[], { tools });
+export async function toPrompt(
+  { ai, tools }: Context,
+  history: ChatMessage[],
+  answer: ChatMessage,
+): Promise<ModelMessage[]> {
+  const convert = (messages: ChatMessage[], known: ToolSet): Promise<ModelMessage[]> => {
+    const turns = messages.map((it) => ({ ...it, parts: wellFormedTurns(it.parts.map(settled)) }));
+    return ai.convertToModelMessages(turns as UIMessage[], { tools: known });
+  };
+  const tolerant = Object.entries(tools).map(([name, tool]) => [name, tolerating(tool)] as const);
+  const earlier = await convert(history, Object.fromEntries(tolerant));
+  return [...earlier, ...(await convert([answer], tools))];
+}
+
+/** A result that its tool cannot convert, as after a deploy, must not fail all later questions. */
+function tolerating(tool: Tool): Tool {
+  if (!tool.toModelOutput) return tool;
+  const toModelOutput: Tool["toModelOutput"] = async (call) => {
+    try {
+      return (await tool.toModelOutput?.(call)) ?? UNREADABLE;
+    } catch {
+      return UNREADABLE;
+    }
+  };
+  return { ...tool, toModelOutput };
 }
 
 /** Removes the approval of a call, so that the AI SDK does not act on it. */

@@ -124,11 +124,15 @@ def test_waits_get_their_signals_in_the_order_of_their_calls(converse):
     assert converse(answer, "x", "x") == [1, 2]
 
 
-def test_a_cancelled_loser_gives_its_result_to_no_other_step(alice, converse):
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_cancelled_loser_gives_its_result_to_no_other_step(alice, converse, is_nested):
+    async def call(step):
+        await (asyncio.gather(step) if is_nested else step)
+
     async def answer(job):
         results = []
         for n in range(3):
-            tasks = [asyncio.create_task(job.step(name, partial(int, n))) for name in "ab"]
+            tasks = [asyncio.create_task(call(job.step(name, partial(int, n)))) for name in "ab"]
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             # The event loop stands still, so a commit that was sent arrives before the cancel.
             alice.sql("DELETE FROM messages WHERE id = ''")

@@ -103,11 +103,16 @@ class Order:
     async def _return(self, call: Call) -> None:
         self.round += 1
         self._result_at = time.monotonic()
-        self.losers |= self._racing_steps()
+        # A raced task passes its cancel on to tasks of its own, as with `gather`.
+        tasks = self.step_tasks.copy()
+        hidden = tasks.keys() - self.losers - self._racing_steps()
+        self.losers |= tasks.keys()
         call.ended.set()
         if self.losers:
             await self._settle()
-            self.losers -= self._racing_steps()
+            self.losers -= self._racing_steps() | {
+                it for it in hidden if not tasks[it].cancelling()
+            }
 
     def _racing_steps(self) -> set[str]:
         return {name for name, task in self.step_tasks.copy().items() if is_racing(task)}

@@ -226,6 +226,27 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     await assertEqualsReload(alice, chat);
   });
 
+  test("an_agent_repairs_a_malformed_response", async (t) => {
+    // The package for the local provider would repair these ids.
+    const twins = ["Gin", "Tea", "\ud83d"].map((title) => ({
+      type: "tool-call",
+      toolCallId: "same",
+      toolName: "add",
+      input: JSON.stringify({ title }),
+    }));
+    const usage = { inputTokens: {}, outputTokens: {} };
+    const finish = { type: "finish", finishReason: { unified: "stop" }, usage };
+    const doStream = () => ({ stream: ReadableStream.from([...twins.splice(0), finish]) });
+    const options = { tools: { add }, toolApproval: { add: "user-approval" } };
+    const { alice, chat } = await start(t, {
+      ...options,
+      model: new MockLanguageModelV4({ doStream }),
+    });
+    await chat.sendMessage({ text: "Three" });
+    await respond(chat, true, false, true);
+    assert.deepEqual([chat.error, await todos(alice)], [undefined, ["Gin", "\ufffd"]]);
+  });
+
   test("a_refused_question_does_not_fail_the_next", async (t) => {
     const { chat } = await start(t, { historyCharacters: 2000 });
     const refused = "r".repeat(1500);

@@ -77,6 +77,10 @@ export class ModelCall {
   /** The finish reason if the model was cut off, such as `length`. Its calls must not run then. */
   cutBy: string | undefined;
   readonly #rawByParsed = new Map<unknown, unknown>();
+  /** By the model's id, that of the latest call which has had it. */
+  readonly #ids = new Map<string, string>();
+  /** The ids of the calls whose inputs have ended. */
+  readonly #complete = new Set<string>();
 
   constructor(private readonly context: Context) {}
 
@@ -100,7 +104,8 @@ export class ModelCall {
         if (!part && isFinished) return;
         this.#note(part);
         const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true });
-        if (chunk) yield chunk;
+        if (chunk) yield this.#withOwnId(chunk);
+        if (part.type === "tool-call") this.#noteCall(part.toolCallId, part.input);
         isFinished ||= part.type === "finish";
       }
     } finally {
@@ -145,13 +150,26 @@ export class ModelCall {
     return { ...tool, inputSchema, execute: undefined };
   }
 
+  /** Renames a call whose id an earlier call of this turn has, because it would replace that. */
+  #withOwnId(chunk: Part): Part {
+    const { type, toolCallId: given } = chunk;
+    if (typeof given !== "string") return chunk;
+    const id = this.#ids.get(given) ?? given;
+    const isNext = type.startsWith("tool-input-") && this.#complete.has(id);
+    this.#ids.set(given, isNext ? `${given}_${this.#complete.size}` : id);
+    return { ...chunk, toolCallId: this.#ids.get(given) };
+  }
+
+  #noteCall(given: string, input: unknown): void {
+    const id = this.#ids.get(given) ?? given;
+    this.#complete.add(id);
+    if (this.#rawByParsed.has(input)) this.rawInputs[id] = this.#rawByParsed.get(input);
+  }
+
   #note(part: TextStreamPart<ToolSet> | undefined): asserts part {
     if (!part) throw this.#failure("its stream has no end");
     if (part.type === "error") throw this.#failure(part.error);
     if (part.type === "abort") throw this.#failure(part.reason);
-    if (part.type === "tool-call" && this.#rawByParsed.has(part.input)) {
-      this.rawInputs[part.toolCallId] = this.#rawByParsed.get(part.input);
-    }
     if (part.type !== "finish") return;
     const { finishReason: reason, rawFinishReason: raw } = part;
     // The AI SDK makes a finish up if the provider has sent none.

@@ -186,6 +186,21 @@ def add(title: str):
     tool_call().job.write(TODO, [title])
 
 
+def test_an_agent_skips_a_question_that_needs_no_answer(root, alice, ns, llm, serve):
+    chats = ["answered", "stopped", "deleted"]
+    questions = [script([["add", {"title": chat}]], "Skipped?") for chat in chats]
+    ask(alice, questions[0], "answered")
+    serve(with_tools(add))
+    ask(alice, questions[1], "stopped")
+    ask(alice, questions[2], "deleted")
+    alice.sql("UPDATE messages SET stopped = true WHERE chat_id = 'stopped'")
+    alice.sql("DELETE FROM messages WHERE chat_id = 'deleted'")
+    root.sql(f"RESET CONSUMER GROUP 'agent' ON {ns}.questions TO EARLIEST")
+    until(lambda: serve(with_tools(add)) or group(root, ns)["lag"] == 0)
+    assert (todos(alice), [llm.turns(each) for each in questions]) == (chats[:1], [[0, 1], [], []])
+    assert answer(alice, "answered")["body"] == "Skipped?"
+
+
 @pytest.mark.parametrize("change", ["free", "guarded", "invalid", "removed"])
 def test_stored_outcomes_hold_when_an_agent_changes(alice, llm, serve, change):
     def refuse(ctx: RunContext, title: str):

@@ -190,6 +190,25 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     assert.deepEqual([chat.error, outline(chat)], [undefined, ["output-available", "Done"]]);
   });
 
+  test("an_agent_skips_a_question_that_needs_no_answer", async () => {
+    const { root, ns, alice } = await setUp(0, { policies: true });
+    const worker = () =>
+      root.worker(`${ns}.questions`, "agent", chatAgent({ tables, model, tools: { add } }));
+    const finish = () =>
+      until(async () => (await worker().runUntilIdle(), (await group(root, ns)).lag === 0n));
+    const sql = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)";
+    const send = (title) => alice.sql(sql, [title, script({ calls: [["add", { title }]] }, DONE)]);
+    await send("answered");
+    await finish();
+    await Promise.all(["stopped", "deleted"].map(send));
+    await alice.sql("UPDATE messages SET stopped = true WHERE chat_id = 'stopped'");
+    await alice.sql("DELETE FROM messages WHERE chat_id = 'deleted'");
+    await root.sql(`RESET CONSUMER GROUP 'agent' ON ${ns}.questions TO EARLIEST`);
+    await finish();
+    assert.deepEqual(await todos(alice), ["answered"]);
+    assert.deepEqual(outline((await load(alice, "answered")).chat), ["output-available", "Done"]);
+  });
+
   test("an_agent_ends_a_model_that_does_not_finish", async (t) => {
     const half = [
       { type: "text-start", id: "t" },

@@ -41,6 +41,7 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
     const answer = new StoredAnswer(job, options.tables.messages);
     let run: Run | undefined;
     try {
+      if (!(await answer.isWanted())) return;
       const [ai, tools = {}] = [await library(), await valueFor(job, options.tools)];
       run = new Run({ ai, job, options, tools }, answer);
       await run.toEnd();

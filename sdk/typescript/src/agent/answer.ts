@@ -1,7 +1,7 @@
 // The row of an answer, which each step of its job replaces.
 
 import { answerId } from "../chat/messages.js";
-import type { MessageRow } from "../chat/table.js";
+import { isFinal, type MessageRow } from "../chat/table.js";
 import { Job } from "../job.js";
 import { abandoned, defined, EMPTY, textOf, type ChatMessage, type Part } from "../parts.js";
 import { qualified, statement } from "../sql.js";
@@ -29,6 +29,16 @@ export class StoredAnswer {
   ) {
     this.message = { ...EMPTY, id: answerId(job.row.id) };
     this.#table = qualified(table);
+  }
+
+  /** Returns false if the question is deleted, stopped or answered, as after a reset or redrive. */
+  async isWanted(): Promise<boolean> {
+    const { id } = this.job.row;
+    const sql = `SELECT * FROM ${this.#table} WHERE id IN ($1, $2)`;
+    const { rows } = await this.job.query<MessageRow>(sql, [id, `${id}-answer`]);
+    const question = rows.find((row) => row.id === id);
+    const answer = rows.find((row) => row.reply_to === id && !row.error);
+    return question !== undefined && !(answer ? isFinal(answer) : question.stopped);
   }
 
   /** Returns the change that leads to a message. */

@@ -80,6 +80,8 @@ def chat_agent(
         tools = ToolSteps(answer, approval_timeout_seconds, on_error)
         durable = _Durable(answer, ModelSteps(answer, stall_seconds), tools)
         try:
+            if not await answer.is_wanted():
+                return
             chosen = agent if isinstance(agent, AbstractAgent) else await _awaited(agent(job))
             await _converse(
                 chosen,

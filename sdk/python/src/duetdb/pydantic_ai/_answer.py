@@ -36,6 +36,19 @@ class Answer:
         #: The finish reason of the latest turn, if that was cut off.
         self.cut_by: str | None = None
 
+    async def is_wanted(self) -> bool:
+        """False if the question is deleted, stopped or answered, as after a reset or a redrive."""
+        question = self.job.row["id"]
+        sql = f"SELECT * FROM {qualified(self.tables['messages'])} WHERE id IN ($1, $2)"
+        rows = await self.job.query(sql, [question, f"{question}-answer"])
+        asked = next((row for row in rows if row["id"] == question), None)
+        if asked is None:
+            return False
+        for row in rows:
+            if row["reply_to"] == question and not row["error"]:
+                return not row["stopped"] and "unfinished" in (row["ui_message"] or {})
+        return not asked["stopped"]
+
     def continued(self, chunks: Iterable[Part]) -> ChatMessage:
         """Returns a copy of the message with these chunks."""
         builder = MessageBuilder(self.message)

@@ -209,6 +209,30 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     assert.deepEqual(outline((await load(alice, "answered")).chat), ["output-available", "Done"]);
   });
 
+  test("a_refused_approval_can_be_given_again", async (t) => {
+    const toolApproval = { add: "user-approval" };
+    const { root, ns, alice, chat, transport } = await start(t, { tools: { add }, toolApproval });
+    const admit = (value) =>
+      root.sql(`ALTER CONSUMER GROUP 'agent' ON ${ns}.questions WITH (user_signals = ${value})`);
+    await chat.sendMessage({ text: script({ calls: [["add", { title: "paid" }]] }, DONE) });
+    let shows = 0;
+    const setMessages = (update) => ([chat.messages, shows] = [update(chat.messages), shows + 1]);
+    t.after(transport.watch("c", { setMessages, resumeStream: chat.resumeStream }));
+    await until(() => shows > 0);
+    await admit(false);
+    await respond(chat, true);
+    assert.equal(chat.error.code, "PERMISSION_DENIED");
+    assert.deepEqual(outline(chat), ["approval-requested"]);
+    await assertEqualsReload(alice, chat);
+    await admit(true);
+    await chat.addToolApprovalResponse({
+      id: chat.lastMessage.parts.at(-1).approval.id,
+      approved: true,
+    });
+    await until(() => outline(chat).at(-1) === "Done");
+    assert.deepEqual(await todos(alice), ["paid"]);
+  });
+
   test("an_agent_ends_a_model_that_does_not_finish", async (t) => {
     const half = [
       { type: "text-start", id: "t" },

@@ -184,7 +184,10 @@ export class DuetChatTransport implements Transport {
   #merged(chatId: string, shown: UIMessage[], stored: Stored, last: number): UIMessage[] {
     const first = stored.questions.at(-last)?.id ?? "";
     const older = shown.filter(({ id }) => (questionOf(id) ?? this.#rowIds.get(id) ?? id) < first);
-    const responses = shown.flatMap((message) => approvals(message, "approval-responded"));
+    const { refused } = this.#activity(chatId);
+    const responses = shown
+      .flatMap((message) => approvals(message, "approval-responded"))
+      .filter(({ id }) => !refused.delete(id));
     return [...older, ...this.#messages(chatId, stored).map((it) => responded(it, responses))];
   }
 
@@ -302,9 +305,16 @@ export class DuetChatTransport implements Transport {
           "tools must run in the worker",
       );
     }
-    const table = this.#table(chatId);
+    const [table, activity] = [this.#table(chatId), this.#activity(chatId)];
+    activity.refused.clear();
+    const hasJob = await table.respond(responses).catch((error: unknown) => {
+      // Otherwise the page would offer no way to respond again.
+      for (const { id } of responses) activity.refused.add(id);
+      activity.refresh();
+      throw error;
+    });
     // Without a job, nothing would ever continue the answer.
-    if (!(await table.respond(responses))) await table.markStopped(await table.waiting());
+    if (!hasJob) await table.markStopped(await table.waiting());
     return this.#answer(chatId, { question, messages, responses }, { shown, signal });
   }
 

@@ -26,6 +26,10 @@ export class Activity {
   question: string | undefined;
   /** The same if the page still shows the error of that stream. */
   failed: string | undefined;
+  /** The ids of approvals that the page shows with a response which the server has not got. */
+  readonly refused = new Set<string>();
+  /** Makes the watch of the chat show the stored messages again. */
+  refresh = (): void => undefined;
 
   get isIdle(): boolean {
     return this.#running.size === 0;
@@ -65,6 +69,10 @@ export async function mirror(table: ChatTable, page: Page, signal: AbortSignal):
   const { activity } = page;
   let [isStale, isNews] = [false, false];
   let wake = (): void => undefined;
+  activity.refresh = () => {
+    isStale = true;
+    wake();
+  };
 
   async function listen(): Promise<void> {
     for await (const change of changesOf(table, signal)) {

@@ -281,3 +281,25 @@ async fn the_log_of_all_nodes_writes_the_list_without_values() {
         true
     );
 }
+
+#[tokio::test]
+async fn the_log_keeps_only_its_latest_statements() {
+    let (cluster, root, ann) = start(1).await;
+    root.ok("ALTER SYSTEM SET user_statements = 'log'").await;
+    let url = cluster.urls().remove(0);
+    let kept = "SELECT min(substr(statement, 9, 4))::int, count(*)::int
+                FROM system.unlisted_statements";
+    // First their number reaches its limit, and then their size: 104 of 10,024 bytes fit in 1 MiB.
+    for (numbers, padding, expected) in [
+        (1000..2100, 0, [1100, 1000]),
+        (3000..3150, 10_000, [3046, 104]),
+    ] {
+        let name = "x".repeat(padding);
+        let all: Vec<String> =
+            (numbers.map(|n| format!("SELECT c{n}{name} FROM app.no"))).collect();
+        for some in all.chunks(50) {
+            ann.sql_on(&url, &some.join(";"), &[]).await;
+        }
+        assert_eq!(root.cells(kept).await, json!([expected]));
+    }
+}

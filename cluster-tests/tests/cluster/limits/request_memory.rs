@@ -125,6 +125,9 @@ async fn a_lock_out_ends_a_postgresql_client_that_reads_nothing() {
         .await;
     client.response_begins().await;
     root.ok("ALTER USER ann NOLOGIN").await;
+    // A client that began to read now could keep up with the server, and get the whole result.
+    let is_closed = async || client.is_closed().await.then_some(());
+    wait::until("the node closes the connection", WAIT_MAX, is_closed).await;
     let unread_bytes = client.rest_bytes().await;
     assert!(unread_bytes < 30_000_000, "{unread_bytes}");
 }

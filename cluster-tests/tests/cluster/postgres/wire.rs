@@ -123,6 +123,12 @@ impl Wire {
         assert!(!self.0.fill_buf().await.unwrap().is_empty());
     }
 
+    /// Sends a Flush and reads nothing. Returns true if the server has closed the connection.
+    pub async fn is_closed(&mut self) -> bool {
+        let sent = self.0.write_all(b"H\0\0\0\x04").await;
+        sent.is_err() || self.0.flush().await.is_err()
+    }
+
     /// Receives a response to its end. Returns the same as [`Wire::query`].
     pub async fn response(&mut self) -> Result<String, String> {
         let mut response = Ok(String::new());

@@ -229,7 +229,7 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       id: chat.lastMessage.parts.at(-1).approval.id,
       approved: true,
     });
-    await until(() => outline(chat).at(-1) === "Done");
+    await until(() => outline(chat).at(-1) === "Done" && chat.status === "ready");
     assert.deepEqual(await todos(alice), ["paid"]);
   });
 

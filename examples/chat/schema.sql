@@ -1,4 +1,4 @@
--- You can run this file again. It also upgrades the tables of an earlier release.
+-- The tables and the topic of a chat. Running this file again upgrades those of an earlier release.
 
 CREATE NAMESPACE IF NOT EXISTS chat;
 

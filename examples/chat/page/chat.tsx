@@ -1,18 +1,22 @@
-// The lists of chats and rooms, and the open one. The lists show live rows.
+// The lists of chats and to-dos, and the open chat. The lists show live rows.
 
 import { AuthenticationError, type Client } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useSyncExternalStore, type ReactNode } from "react";
 
-import type { Member, Message, Todo } from "../src/shared.js";
+import type { Message } from "../src/shared.js";
+import type { ChatTodosRow } from "../src/tables.js";
 import { Conversation } from "./conversation.js";
-import { Room, roomOf, Rooms } from "./room.js";
 
-interface Props {
+export interface ChatProps {
   db: Client;
   user: string;
   model: string | null;
   onLogOut: () => void;
+  /** Shown below the list of chats. */
+  links?: ReactNode;
+  /** Shown instead of the open chat. */
+  children?: ReactNode;
 }
 
 const STATUS = {
@@ -27,12 +31,15 @@ function onHashChange(listener: () => void): () => void {
   return () => removeEventListener("hashchange", listener);
 }
 
-export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
-  const chatId = useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
+/** Returns the id of the open chat, which is the fragment of the URL. */
+export function useChatId(): string {
+  return useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
+}
+
+export function Chat({ db, user, model, onLogOut, links, children }: ChatProps): ReactNode {
+  const chatId = useChatId();
   const messages = useLiveRows<Message>(db, "chat.messages", { last: 2000 });
-  const members = useLiveRows<Member>(db, "chat.members");
-  const todos = useLiveRows<Todo>(db, "chat.todos", { last: 10 });
-  const room = roomOf(chatId);
+  const todos = useLiveRows<ChatTodosRow>(db, "chat.todos", { last: 10 });
   const { error } = messages;
   useEffect(() => {
     if (error instanceof AuthenticationError) onLogOut();
@@ -54,11 +61,11 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
             </a>
           ))}
         </nav>
-        <Rooms {...{ db, user, room, members: members.rows }} />
+        {links}
         {todos.rows.length > 0 && (
           <ul className="todos" aria-label="To do">
-            {todos.rows.map(({ id, title }) => (
-              <li key={id}>{title}</li>
+            {todos.rows.map((todo) => (
+              <li key={todo.id}>{todo.title}</li>
             ))}
           </ul>
         )}
@@ -77,11 +84,7 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
           </span>
         </header>
         {error && <p role="alert">{error.message}</p>}
-        {room ? (
-          <Room key={room} {...{ db, user, room, members: members.rows }} />
-        ) : (
-          <Conversation key={chatId} {...{ db, chatId, rows: messages.rows }} />
-        )}
+        {children ?? <Conversation key={chatId} {...{ db, chatId, rows: messages.rows }} />}
       </main>
     </div>
   );

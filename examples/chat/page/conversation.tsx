@@ -77,7 +77,7 @@ export function Conversation({ db, chatId, rows }: Props): ReactNode {
         <div className="conversation" role="log">
           {messages.length === 0 && (
             <p className="empty">
-              Ask anything. Then reload the page or kill a node during the answer: it goes on.
+              Ask anything. Then reload the page during the answer: it goes on.
             </p>
           )}
           {messages.map((message, at) => {

@@ -1,8 +1,7 @@
 // A question and its answer.
 
 import type { UIMessage } from "ai";
-import { currentAnswer, textOf, type Client, type FileCell, type TokenRow } from "duetdb";
-import { useLiveRows } from "duetdb/react";
+import { textOf, type Client, type FileCell } from "duetdb";
 import { useEffect, useState, type ReactNode } from "react";
 
 import { Parts, type Respond } from "./parts.js";
@@ -20,12 +19,6 @@ interface AnswerProps {
   finishReason: string | undefined;
   error: string | undefined;
   onRespond: Respond;
-}
-
-interface StreamedProps {
-  db: Client;
-  table: string;
-  where: { question: string; room?: string };
 }
 
 const PREVIEW_MAX_BYTES = 10_000_000;
@@ -57,17 +50,6 @@ export function Answer({
       {finishReason && <small>The answer may be incomplete ({finishReason})</small>}
       {error && <small role="alert">No answer: {error}</small>}
     </article>
-  );
-}
-
-/** Shows as much of a text as the worker has streamed. */
-export function Streamed({ db, table, where }: StreamedProps): ReactNode {
-  const { rows, error } = useLiveRows<TokenRow>(db, table, { where });
-  return (
-    <>
-      <p>{currentAnswer(rows, where.question)}</p>
-      {error && <small role="alert">{error.message}</small>}
-    </>
   );
 }
 

@@ -3,7 +3,7 @@
 import { Client } from "duetdb";
 import { useState, type ReactNode } from "react";
 
-import { PASSWORD, USERS } from "../src/shared.js";
+import type { Config } from "../src/shared.js";
 
 export interface Session {
   user: string;
@@ -11,11 +11,11 @@ export interface Session {
 }
 
 interface Props {
-  nodes: string[];
+  config: Config;
   onLogin: (session: Session) => void;
 }
 
-export function Login({ nodes, onLogin }: Props): ReactNode {
+export function Login({ config: { nodes, hint }, onLogin }: Props): ReactNode {
   const [user, setUser] = useState("");
   const [password, setPassword] = useState("");
   const [problem, setProblem] = useState("");
@@ -53,9 +53,7 @@ export function Login({ nodes, onLogin }: Props): ReactNode {
       </label>
       {problem && <p role="alert">{problem}</p>}
       <button className="primary">Log in</button>
-      <p className="note">
-        Try {USERS.join(" or ")}, with the password “{PASSWORD}”.
-      </p>
+      {hint && <p className="note">{hint}</p>}
     </form>
   );
 }

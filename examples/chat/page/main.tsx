@@ -1,30 +1,6 @@
-// Shows the chat once the user has logged in.
+// The script of the page.
 
-import { Client } from "duetdb";
-import { useCallback, useMemo, useState, type ReactNode } from "react";
-import { createRoot } from "react-dom/client";
-
-import type { Config } from "../src/shared.js";
+import { show } from "./app.js";
 import { Chat } from "./chat.js";
-import { Login, type Session } from "./login.js";
 
-function App({ config }: { config: Config }): ReactNode {
-  // Each tab has its own session, so that two users can be tried side by side.
-  const [session, setSession] = useState(
-    () => JSON.parse(sessionStorage.getItem("session") ?? "null") as Session | null,
-  );
-  const change = useCallback((next: Session | null): void => {
-    sessionStorage.setItem("session", JSON.stringify(next));
-    setSession(next);
-  }, []);
-  const logOut = useCallback(() => change(null), [change]);
-  const db = useMemo(
-    () => session && new Client(config.nodes, { refreshToken: session.refreshToken }),
-    [config, session],
-  );
-  if (!session || !db) return <Login nodes={config.nodes} onLogin={change} />;
-  return <Chat db={db} user={session.user} model={config.model} onLogOut={logOut} />;
-}
-
-const config = (await (await fetch("config.json")).json()) as Config;
-createRoot(document.getElementById("app")!).render(<App config={config} />);
+await show(Chat);

@@ -1,12 +1,11 @@
 // The user's rooms and the open one. The policies in rooms.sql decide which rows arrive.
 
-import type { Client } from "duetdb";
+import { currentAnswer, type Client, type TokenRow } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { Fragment, useState, type ReactNode } from "react";
 
-import type { Member, Post } from "../src/shared.js";
+import type { Member, Post } from "../src/rooms.js";
 import { Composer } from "./composer.js";
-import { Streamed } from "./exchange.js";
 
 interface Props {
   db: Client;
@@ -96,12 +95,23 @@ export function Room({ db, user, room, members }: Props): ReactNode {
 
 function Answer(props: { db: Client; question: Post; answer: Post | undefined }): ReactNode {
   const { db, question, answer } = props;
-  const where = { room: question.room, question: question.id };
   return (
     <article className="answer" aria-busy={!answer}>
-      {answer ? <p>{answer.body}</p> : <Streamed db={db} table="chat.post_tokens" where={where} />}
+      {answer ? <p>{answer.body}</p> : <Streamed {...{ db, question }} />}
       {answer?.error && <small role="alert">No answer: {answer.error}</small>}
     </article>
+  );
+}
+
+/** Shows as much of an answer as the worker has streamed. */
+function Streamed({ db, question }: { db: Client; question: Post }): ReactNode {
+  const where = { room: question.room, question: question.id };
+  const { rows, error } = useLiveRows<TokenRow>(db, "chat.post_tokens", { where });
+  return (
+    <>
+      <p>{currentAnswer(rows, where.question)}</p>
+      {error && <small role="alert">{error.message}</small>}
+    </>
   );
 }
 

@@ -1,10 +1,10 @@
 // The worker that answers in rooms. It writes as itself, because users may not post answers.
 
-import type { ModelMessage } from "ai";
-import { Client, Reject, type Job } from "duetdb";
+import { APICallError, streamText, toUIMessageStream, type ModelMessage } from "ai";
+import { Client, Reject, RetryLater, type Job } from "duetdb";
 
-import { answer } from "./model.js";
-import type { Post } from "./shared.js";
+import { languageModel } from "./model.js";
+import type { Post } from "./rooms.js";
 
 // The server looks up the time of the question, because a Date drops its microseconds.
 const HISTORY = `
@@ -25,10 +25,22 @@ function post(job: Job<Post>, body: string, error: string | null): void {
 }
 
 /** Rooms have no tools, and show only the text of an answer. */
-async function* words(turns: ModelMessage[], signal: AbortSignal): AsyncGenerator<string> {
-  for await (const chunk of answer(turns, signal)) {
+async function* words(messages: ModelMessage[], abortSignal: AbortSignal): AsyncGenerator<string> {
+  // The consumer group repeats a failed attempt.
+  const { stream } = streamText({ model: languageModel, messages, abortSignal, maxRetries: 0 });
+  for await (const chunk of toUIMessageStream({ stream, onError: fail })) {
     if (chunk.type === "text-delta") yield chunk.delta;
   }
+}
+
+/** Ends the attempt. The user sees its error, and `streamText` logs the provider's details. */
+function fail(error: unknown): never {
+  const { statusCode: status = 0, responseHeaders } = APICallError.isInstance(error) ? error : {};
+  if (status < 400) throw new Error("the model has failed", { cause: error });
+  const wait = Number(responseHeaders?.["retry-after"]);
+  if (status === 429 && wait > 0) throw new RetryLater(wait);
+  const message = `the model's server responded with HTTP ${status}`;
+  throw status < 500 && status !== 429 ? new Reject(message) : new Error(message);
 }
 
 async function reply(job: Job<Post>): Promise<void> {

@@ -10,11 +10,11 @@ import { build } from "esbuild";
 
 import type { Config } from "./shared.js";
 
-/** Returns the URL of the page. */
-export async function serveSite(port: number, config: Config): Promise<string> {
+/** Serves the page whose script is `entry` at the port `PORT`, and returns its URL. */
+export async function serveSite(entry: string, config: Config): Promise<string> {
   const page = (name: string): string => fileURLToPath(new URL(`../page/${name}`, import.meta.url));
   const options = { bundle: true, minify: true, format: "esm", write: false } as const;
-  const { outputFiles } = await build({ ...options, entryPoints: [page("main.tsx")] });
+  const { outputFiles } = await build({ ...options, entryPoints: [page(entry)] });
   const files = new Map<string, [type: string, content: string]>([
     ["/", ["text/html", await readFile(page("index.html"), "utf8")]],
     ["/style.css", ["text/css", await readFile(page("style.css"), "utf8")]],
@@ -31,6 +31,6 @@ export async function serveSite(port: number, config: Config): Promise<string> {
     });
     response.end(file?.[1] ?? "not found");
   });
-  await once(server.listen(port, "127.0.0.1"), "listening");
+  await once(server.listen(Number(process.env.PORT ?? 3000), "127.0.0.1"), "listening");
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
 }

@@ -7,10 +7,13 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { startCluster } from "./cluster.js";
-import { model } from "./model.js";
 import { Processes } from "./processes.js";
-import { PASSWORD, USERS } from "./shared.js";
+import { model } from "./provider.js";
 import { serveSite } from "./site.js";
+
+/** The accounts of the example, whose nodes only this machine can reach. */
+const USERS = ["alice", "bob"];
+const PASSWORD = "correct horse";
 
 const directory = mkdtempSync(join(tmpdir(), "duet-chat-"));
 const processes = new Processes((message) => void end(message));
@@ -24,8 +27,8 @@ async function end(failure?: string): Promise<never> {
 
 async function start(): Promise<void> {
   const { nodes, root } = await startCluster(processes, directory);
-  for (const file of ["../schema.sql", "../rooms.sql", "../limits.sql", "../statements.sql"]) {
-    await root.sql(readFileSync(new URL(file, import.meta.url), "utf8"));
+  for (const file of ["schema", "limits", "statements", "rooms", "room-limits"]) {
+    await root.sql(readFileSync(new URL(`../${file}.sql`, import.meta.url), "utf8"));
   }
   for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);
   const secret = randomUUID();
@@ -37,7 +40,8 @@ async function start(): Promise<void> {
     const program = fileURLToPath(new URL(file, import.meta.url));
     processes.start(name, [process.execPath, ...process.execArgv, program], login);
   }
-  const url = await serveSite(Number(process.env.PORT ?? 3000), { nodes, model });
+  const hint = `Try ${USERS.join(" or ")}, with the password “${PASSWORD}”.`;
+  const url = await serveSite("with-rooms.tsx", { nodes, model, hint });
   console.log(model ? `The model is ${model}.` : "OPENAI_BASE_URL is not set: the worker echoes.");
   console.log("Try `kill -9` on any of these processes during an answer.");
   console.log(`Open ${url} and log in as ${USERS.join(" or ")}, with the password "${PASSWORD}".`);

@@ -175,3 +175,20 @@ pub const SOCKET_BATCH_MAX_BYTES: usize = 4 * MIB;
 pub const PROVIDER_DOCUMENT_MAX_BYTES: usize = MIB;
 /// Timeout for a request to an identity provider. Beyond: its keys are not updated.
 pub const PROVIDER_REQUEST_MAX_MS: u64 = 5_000;
+
+// ---- Migrations and `duet dev` ---------------------------------------------------------------
+
+/// Deadline of the request for a migration, the longest that a node accepts. Beyond: a transaction
+/// fails, and a file without one goes on in another attempt.
+pub const MIGRATION_REQUEST_MAX_MS: u64 = 600_000;
+/// Maximum number of attempts of a request after temporary errors. Beyond: `duet migrate` fails.
+pub const MIGRATION_ATTEMPTS_MAX: u32 = 60;
+/// Time for which the run that applies a file may show no sign of life. Beyond: other runs report
+/// the file as interrupted.
+pub const MIGRATION_SILENCE_MAX_MS: u64 = 10_000;
+/// Time in which the node of `duet dev` must become ready. Beyond: `duet dev` fails.
+pub const DEV_START_MAX_MS: u64 = 120_000;
+/// Time in which a process of `duet dev` must end after SIGTERM. Beyond: it is killed.
+pub const DEV_STOP_MAX_MS: u64 = 3_000;
+/// Longest line that `duet dev` prints for a process. Beyond: the rest gets a line of its own.
+pub const DEV_LINE_MAX_BYTES: usize = 64 * KIB;

@@ -94,6 +94,12 @@ pub enum CliError {
     /// The demo failed, or a guarantee does not hold.
     #[error("{0}")]
     Demo(String),
+    /// A migration is invalid, has failed, or does not fit those that were applied.
+    #[error("{0}")]
+    Migration(String),
+    /// `duet dev` cannot run a part of the project.
+    #[error("{0}")]
+    Dev(String),
 }
 
 impl From<BackupError> for CliError {
@@ -107,6 +113,14 @@ impl From<BackupError> for CliError {
 }
 
 impl CliError {
+    /// Returns a function that adds a path to the error of a file operation.
+    pub fn file(path: &Path) -> impl Fn(io::Error) -> CliError {
+        move |source| CliError::File {
+            path: path.to_owned(),
+            source,
+        }
+    }
+
     /// Returns the error of a request whose statements are `text`. Shows the position of the error
     /// in the text, if the server has reported it.
     pub fn statement(mut error: client::Error, text: &str) -> CliError {
@@ -180,6 +194,8 @@ impl CliError {
             | CliError::Unhealthy(_)
             | CliError::Transfer(_)
             | CliError::Bench(_)
+            | CliError::Migration(_)
+            | CliError::Dev(_)
             | CliError::Demo(_) => EXIT_FAILED,
         }
     }

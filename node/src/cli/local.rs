@@ -1,10 +1,12 @@
-//! Finds the password that a node on this machine generated for `root`.
+//! Starts and finds a node on this machine, and the password that it generated for `root`.
 
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use client::Builder;
 use client::ErrorCode;
+use tokio::process::Command;
 
 use super::connection::DEFAULT_USER;
 use super::error::CliError;
@@ -13,12 +15,52 @@ use crate::data_dir;
 const NO_CREDENTIALS: &str = "no credentials: pass --user and --password, or set DUET_USER and \
                               DUET_PASSWORD";
 
-/// Returns the path of the file with the generated password.
-pub fn password_file() -> PathBuf {
+/// The directory in which `duet dev` keeps the state of a project.
+pub const DEV: &str = ".duet";
+/// The data directory of its node.
+pub const DEV_DATA: &str = ".duet/data";
+/// The file that `duet dev` locks while it runs. It contains the URL of the node.
+pub const DEV_LOCK: &str = ".duet/lock";
+
+/// Returns the data directory that the environment names.
+pub fn given_data_dir() -> Option<PathBuf> {
     // An empty variable counts as not set, as it does for the node.
     let given = std::env::var_os("DUET_DATA_DIR").filter(|dir| !dir.is_empty());
-    let data_dir = given.map_or_else(|| data_dir::DEFAULT.into(), PathBuf::from);
-    data_dir::root_password_file(&data_dir)
+    given.map(PathBuf::from)
+}
+
+/// Returns the URL of the node, if `duet dev` runs in this directory.
+pub fn dev_url() -> Option<String> {
+    let file = File::open(DEV_LOCK).ok()?;
+    let is_running = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    let url = io::read_to_string(file).ok()?;
+    (is_running && !url.is_empty()).then_some(url)
+}
+
+/// Returns the command `duet serve` of this program, without the caller's variables, which are
+/// meant for clients or another server.
+pub fn serve_command() -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("DUET_") {
+            command.env_remove(name);
+        }
+    }
+    command.arg("serve");
+    Ok(command)
+}
+
+/// Returns the last lines of a node's log, indented.
+pub fn end_of_log(path: &Path) -> String {
+    /// Number of lines to show.
+    const LINES: usize = 15;
+    // If the log cannot be read, the error has fewer details.
+    let log = fs::read_to_string(path).unwrap_or_default();
+    let lines: Vec<&str> = log.lines().collect();
+    format!(
+        "  {}",
+        lines[lines.len().saturating_sub(LINES)..].join("\n  ")
+    )
 }
 
 /// Reads the password of `root` from `file`, for a command without credentials.

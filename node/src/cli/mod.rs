@@ -9,9 +9,11 @@ mod bench;
 mod cluster;
 mod connection;
 mod demo;
+mod dev;
 pub mod error;
 mod file_labels;
 mod local;
+mod migrate;
 mod new_cluster;
 pub mod output;
 mod row_types;
@@ -25,9 +27,21 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
+use self::connection::ConnectionArgs;
+
 /// The client commands of `duet`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Run a project on this machine, and update it when its files change
+    ///
+    /// Starts a node, applies the files in `migrations`, and writes the row types and runs the
+    /// processes that `duet-dev.toml` names. The data stay in `.duet`.
+    Dev(dev::DevArgs),
+    /// Apply the new files of a directory of migrations, each once and in order
+    ///
+    /// A file is one transaction, unless it has the line `-- duet:no-transaction`. The table
+    /// `duet.migrations` lists the applied files.
+    Migrate(migrate::MigrateArgs),
     /// Start a three-node cluster on this machine and kill its leader
     Demo(demo::DemoArgs),
     /// Run SQL statements: one (-c), a file (-f), or interactively
@@ -54,18 +68,20 @@ pub enum Command {
 }
 
 impl Command {
-    fn lacks_credentials(&self) -> bool {
+    /// Returns the options with which the command connects to a cluster, if it does.
+    fn connection(&self) -> Option<&ConnectionArgs> {
         match self {
-            Command::Demo(_) => false,
-            Command::Sql(args) => args.connection.lack_credentials(),
-            Command::Topic(args) => args.connection.lack_credentials(),
-            Command::Export(args) => args.connection.lack_credentials(),
-            Command::Import(args) => args.connection.lack_credentials(),
-            Command::Types(args) => args.connection.lack_credentials(),
-            Command::Bench(args) => args.connection.lack_credentials(),
-            Command::Cluster(args) => args.connection.lack_credentials(),
-            Command::Backup(args) => args.lack_credentials(),
-            Command::Restore(args) => args.lack_credentials(),
+            Command::Demo(_) | Command::Dev(_) => None,
+            Command::Migrate(args) => Some(&args.connection),
+            Command::Sql(args) => Some(&args.connection),
+            Command::Topic(args) => Some(&args.connection),
+            Command::Export(args) => Some(&args.connection),
+            Command::Import(args) => Some(&args.connection),
+            Command::Types(args) => Some(&args.connection),
+            Command::Bench(args) => Some(&args.connection),
+            Command::Cluster(args) => Some(&args.connection),
+            Command::Backup(args) => args.connection(),
+            Command::Restore(args) => args.connection(),
         }
     }
 }
@@ -73,8 +89,13 @@ impl Command {
 /// Runs a command. Errors go to stderr. The exit code is 0 on success, 1 if the server or a
 /// statement failed, and 2 if the command line is invalid.
 pub async fn run(command: Command) -> ExitCode {
-    let password_file = command.lacks_credentials().then(local::password_file);
+    let connection = command
+        .connection()
+        .filter(|given| given.lack_credentials());
+    let password_file = connection.map(ConnectionArgs::password_file);
     let result = match command {
+        Command::Dev(args) => dev::run(args).await,
+        Command::Migrate(args) => migrate::run(args).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Sql(args) => sql::run(args).await,
         Command::Topic(args) => topic::run(args).await,

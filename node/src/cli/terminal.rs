@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 
 /// Escapes all control characters except tabs and the ends of lines.
 pub fn escaped(text: &str) -> Cow<'_, str> {
@@ -31,6 +31,12 @@ pub fn for_output(text: &str) -> Cow<'_, str> {
 /// Prints a line to standard error.
 pub fn report(line: impl Display) {
     eprintln!("{}", escaped(&line.to_string()));
+}
+
+/// Prints a line about the progress of a command to standard output.
+pub fn progress(line: impl Display) {
+    // The work must go on, and end in order, even if nobody reads the output any more.
+    let _ = writeln!(io::stdout(), "{}", escaped(&line.to_string()));
 }
 
 #[cfg(test)]

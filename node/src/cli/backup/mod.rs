@@ -75,9 +75,9 @@ enum BackupCommand {
 }
 
 impl BackupArgs {
-    /// Returns true if the command needs credentials for the cluster, and has none.
-    pub fn lack_credentials(&self) -> bool {
-        self.command.is_none() && self.connection.lack_credentials()
+    /// Returns the options with which the command connects to a cluster, if it does.
+    pub fn connection(&self) -> Option<&ConnectionArgs> {
+        self.command.is_none().then_some(&self.connection)
     }
 }
 

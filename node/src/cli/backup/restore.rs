@@ -92,9 +92,9 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// Returns true if the command needs credentials for a running cluster, and has none.
-    pub fn lack_credentials(&self) -> bool {
-        self.data_dir.is_none() && self.connection.lack_credentials()
+    /// Returns the options with which the command connects to a cluster, if it does.
+    pub fn connection(&self) -> Option<&ConnectionArgs> {
+        self.data_dir.is_none().then_some(&self.connection)
     }
 
     /// Returns the tables to copy into a running cluster, or none for a new cluster.

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use client::Client;
 use client::api::cluster::{ClusterStatus, MemberRole};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 use ulid::Ulid;
 
 use super::screen::Screen;
 use crate::cli::error::CliError;
+use crate::cli::local;
 
 const COUNT: usize = 3;
 /// Longest time for a node to start, join or catch up.
@@ -26,8 +27,6 @@ const POLL: Duration = Duration::from_millis(50);
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 /// Number of ports to try.
 const PORT_TRIES: usize = 200;
-/// Number of log lines to show if a node fails.
-const LOG_LINES: usize = 15;
 
 /// Three nodes with a common temporary directory.
 pub struct Nodes {
@@ -172,15 +171,7 @@ impl Nodes {
             path: log.clone(),
             source,
         })?;
-        let mut command = Command::new(std::env::current_exe()?);
-        // Do not pass on the caller's variables, which are meant for clients or another server.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("DUET_") {
-                command.env_remove(name);
-            }
-        }
-        let process = command
-            .arg("serve")
+        let process = local::serve_command()?
             .arg("--data-dir")
             .arg(self.directory.join(format!("node-{}", node + 1)))
             .args(["--http", &self.nodes[node].http.to_string()])
@@ -222,11 +213,8 @@ impl Nodes {
     }
 
     fn failed(&self, node: usize, what: &str) -> CliError {
-        // If the log cannot be read, the error has fewer details.
-        let log = fs::read_to_string(self.log_path(node)).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        let last = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n  ");
-        CliError::Demo(format!("node {} {what}\n  {last}", node + 1))
+        let last = local::end_of_log(&self.log_path(node));
+        CliError::Demo(format!("node {} {what}\n{last}", node + 1))
     }
 
     fn log_path(&self, node: usize) -> PathBuf {

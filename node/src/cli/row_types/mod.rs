@@ -6,11 +6,14 @@ mod module;
 use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
+use client::Client;
+use serde::Deserialize;
 
 use self::catalog::Table;
-use self::module::Language;
+pub(super) use self::module::Language;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
+use super::migrate;
 use super::sql::folded;
 
 const SYSTEM_NAMESPACES: [&str; 3] = ["system", "pg_catalog", "information_schema"];
@@ -30,8 +33,11 @@ pub struct TypesArgs {
     pub(super) connection: ConnectionArgs,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Vectors {
+/// The form in which a client returns VECTOR values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Vectors {
+    #[default]
     Strings,
     Numbers,
 }
@@ -39,12 +45,26 @@ enum Vectors {
 /// Runs `duet types`.
 pub async fn run(args: TypesArgs) -> Result<(), CliError> {
     let client = args.connection.client()?;
-    let (namespaces, mut tables) = catalog::read(&client).await?;
-    let names = args.names.iter();
+    let text = generate(&client, args.language, &args.names, args.vectors).await?;
+    Ok(io::stdout().write_all(text.as_bytes())?)
+}
+
+/// Returns the module with the types of these namespaces, tables and views.
+pub async fn generate(
+    client: &Client,
+    language: Language,
+    names: &[String],
+    vectors: Vectors,
+) -> Result<String, CliError> {
+    let (namespaces, mut tables) = catalog::read(client).await?;
+    let names = names.iter();
     let names = names.map(|name| find(name, &namespaces, &tables));
     let names = names.collect::<Result<Vec<_>, _>>()?;
     let is_selected = |table: &Table| match names.is_empty() {
-        true => !SYSTEM_NAMESPACES.contains(&table.namespace.as_str()),
+        true => {
+            !SYSTEM_NAMESPACES.contains(&table.namespace.as_str())
+                && !migrate::TABLES.contains(&table.full_name().as_str())
+        }
         false => names.contains(&table.namespace) || names.contains(&table.full_name()),
     };
     // All tables get a name, so that it does not depend on the selection.
@@ -52,12 +72,15 @@ pub async fn run(args: TypesArgs) -> Result<(), CliError> {
     let mut selected = Vec::new();
     for (name, table) in type_names.into_iter().zip(&mut tables) {
         if is_selected(table) {
-            catalog::find_files(&client, table).await?;
+            catalog::find_files(client, table).await?;
             selected.push((name, &*table));
         }
     }
-    let text = module::write(args.language, &selected, args.vectors == Vectors::Numbers);
-    Ok(io::stdout().write_all(text.as_bytes())?)
+    Ok(module::write(
+        language,
+        &selected,
+        vectors == Vectors::Numbers,
+    ))
 }
 
 /// Returns the name of the namespace or table that is spelled exactly so, or else as in SQL.

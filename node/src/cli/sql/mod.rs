@@ -7,6 +7,7 @@ mod pager;
 mod prompt;
 mod session;
 mod split;
+pub(super) mod statements;
 
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use encoding_rs::Encoding;
 
-use self::session::{Session, read_file};
+use self::session::Session;
+pub(super) use self::session::read_file;
 pub(super) use self::split::folded;
 use super::connection::ConnectionArgs;
 use super::error::CliError;

@@ -171,7 +171,7 @@ pub fn qualified(name: &str, namespace: Option<&str>) -> String {
     parts.join(".")
 }
 
-enum Token<'a> {
+pub(super) enum Token<'a> {
     /// Whitespace or a comment.
     Blank,
     /// A keyword or a name, with its quotes.
@@ -182,15 +182,16 @@ enum Token<'a> {
     Other,
 }
 
-struct Lexer<'a> {
-    text: &'a str,
-    at: usize,
+pub(super) struct Lexer<'a> {
+    pub text: &'a str,
+    /// The end of the last token.
+    pub at: usize,
     /// The construct that the last token did not close.
-    open: Option<Open>,
+    pub open: Option<Open>,
 }
 
 impl<'a> Lexer<'a> {
-    fn new(text: &'a str) -> Lexer<'a> {
+    pub fn new(text: &'a str) -> Lexer<'a> {
         Lexer {
             text,
             at: 0,
@@ -198,7 +199,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn next(&mut self) -> Option<Token<'a>> {
+    pub(super) fn next(&mut self) -> Option<Token<'a>> {
         let start = self.at;
         let rest = &self.text[start..];
         let first = rest.chars().next()?;

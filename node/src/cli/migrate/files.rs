@@ -1,0 +1,282 @@
+//! Reads the files of migrations.
+
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use sha2::{Digest, Sha256};
+
+use crate::cli::error::CliError;
+use crate::cli::sql::read_file;
+use crate::cli::sql::statements::{self, Statement};
+
+/// The comment line with which a file opts out of being one transaction.
+pub const NO_TRANSACTION: &str = "-- duet:no-transaction";
+
+/// The comments with which dbmate, goose, sql-migrate and node-pg-migrate begin the part of a file
+/// that undoes it, in lower case and without spaces.
+const DOWN: [&str; 4] = [
+    "migrate:down",
+    "+goosedown",
+    "+migratedown",
+    "downmigration",
+];
+/// Their comments for the other part.
+const UP: [&str; 4] = ["migrate:up", "+gooseup", "+migrateup", "upmigration"];
+/// The comments that opt out of the transaction, in the same form.
+const OPT_OUT: [&str; 4] = [
+    "duet:no-transaction",
+    "migrate:uptransaction:false",
+    "+goosenotransaction",
+    "+migrateupnotransaction",
+];
+/// The ends of the names of files that undo a migration.
+const DOWN_FILES: [&str; 2] = [".down.sql", ".rollback.sql"];
+
+/// A file of statements.
+#[derive(Debug)]
+pub struct Migration {
+    pub path: PathBuf,
+    /// The name without the directory, which identifies the migration.
+    pub name: String,
+    pub text: String,
+    pub statements: Vec<Statement>,
+    /// The positions of the statements that commit together, in order.
+    pub steps: Vec<Range<usize>>,
+    /// False if the file has opted out.
+    pub is_transaction: bool,
+    /// The line from which the file undoes the migration. That part never runs.
+    pub down: Option<u64>,
+}
+
+/// Returns the migrations in a directory, in the order of their names.
+pub fn read_all(directory: &Path) -> Result<Vec<Migration>, CliError> {
+    let mut migrations = Vec::new();
+    for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
+        let entry = entry.map_err(CliError::file(directory))?;
+        if is_migration(&entry.file_name().to_string_lossy()) {
+            migrations.push(Migration::read(&entry.path())?);
+        }
+    }
+    migrations.sort_by_cached_key(|migration| sort_key(&migration.name));
+    Ok(migrations)
+}
+
+fn is_migration(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let undoes = DOWN_FILES.iter().any(|end| name.ends_with(end));
+    // Editors and macOS put hidden files beside the real ones.
+    name.ends_with(".sql") && !name.starts_with('.') && !undoes
+}
+
+/// Returns a key that sorts names by their characters, and the numbers in them by value.
+pub fn sort_key(name: &str) -> (Vec<u8>, String) {
+    /// No file name has more bytes.
+    const DIGITS: usize = 255;
+    let mut key = Vec::new();
+    for part in name
+        .as_bytes()
+        .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit())
+    {
+        if part[0].is_ascii_digit() {
+            key.resize(key.len() + DIGITS.saturating_sub(part.len()), b'0');
+        }
+        key.extend(part);
+    }
+    (key, name.to_owned())
+}
+
+impl Migration {
+    /// Reads a file. An error names the line that is invalid.
+    pub fn read(path: &Path) -> Result<Migration, CliError> {
+        let invalid = |(line, problem): (u64, String)| {
+            CliError::Migration(format!("{}:{line}: {problem}", path.display()))
+        };
+        Migration::parse(path, read_file(path, None)?).map_err(invalid)
+    }
+
+    fn parse(path: &Path, text: String) -> Result<Migration, (u64, String)> {
+        let (mut is_transaction, mut down) = (true, None);
+        for comment in statements::comments(&text) {
+            let words = comment.text.trim_start_matches('-').split_whitespace();
+            let plain = words.collect::<String>().to_lowercase();
+            // The tools with a prefix allow options after their markers.
+            let is = |marker: &&str| match marker.contains([':', '+']) {
+                true => plain.starts_with(marker),
+                false => plain == *marker,
+            };
+            if down.is_some() && UP.iter().any(is) {
+                let problem = "the up section follows the down section; put it first";
+                return Err((comment.line, problem.into()));
+            } else if down.is_some() {
+                continue;
+            } else if DOWN.iter().any(is) {
+                down = Some((comment.line, comment.at));
+            } else if OPT_OUT.contains(&plain.as_str()) {
+                is_transaction = false;
+            } else if plain.starts_with("duet:") {
+                let problem = format!("unknown option; the only one is `{NO_TRANSACTION}`");
+                return Err((comment.line, problem));
+            }
+        }
+        let up = &text[..down.map_or(text.len(), |(_, at)| at)];
+        let statements = statements::statements(up).map_err(|(at, what)| (at, what.to_owned()))?;
+        let steps = steps(&statements)?;
+        if let Some(begin) = statements.iter().find(|statement| statement.begins())
+            && is_transaction
+            && (steps.len() > 1 || !commits(&statements))
+        {
+            let problem = format!(
+                "the file is one transaction, so BEGIN and COMMIT can only enclose all of it; \
+                 remove them, or add the line `{NO_TRANSACTION}`"
+            );
+            return Err((begin.line, problem));
+        }
+        Ok(Migration {
+            path: path.to_owned(),
+            name: path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned(),
+            statements,
+            steps,
+            is_transaction,
+            down: down.map(|(line, _)| line),
+            text,
+        })
+    }
+
+    /// Returns true if the file has nothing to run.
+    pub fn is_empty(&self) -> bool {
+        let mut statements = self.statements.iter();
+        statements.all(|statement| statement.begins() || statement.ends())
+    }
+
+    /// Returns the checksum of all statements.
+    pub fn checksum(&self) -> String {
+        self.checksum_before(self.steps.len())
+    }
+
+    /// Returns the checksum of the statements before a step. It ignores the comments between them,
+    /// the encoding and the kind of line ends, which differ between checkouts.
+    pub fn checksum_before(&self, step: usize) -> String {
+        let mut hash = Sha256::new();
+        for statement in &self.statements[..self.start_of(step)] {
+            hash.update(statement.text.replace("\r\n", "\n"));
+            hash.update(";");
+        }
+        hash.finalize()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect()
+    }
+
+    /// Returns the position of the first statement of a step, or that after the last statement.
+    pub fn start_of(&self, step: usize) -> usize {
+        self.steps
+            .get(step)
+            .map_or(self.statements.len(), |step| step.start)
+    }
+
+    /// Returns the path and a line, as errors begin with them.
+    pub fn place(&self, line: u64) -> String {
+        format!("{}:{line}", self.path.display())
+    }
+}
+
+fn commits(statements: &[Statement]) -> bool {
+    statements
+        .last()
+        .is_some_and(|last| last.starts_with(&["COMMIT", "END"]))
+}
+
+/// Groups statements into those from BEGIN to COMMIT, and single ones.
+fn steps(statements: &[Statement]) -> Result<Vec<Range<usize>>, (u64, String)> {
+    let (mut steps, mut begun) = (Vec::new(), None);
+    for (at, statement) in statements.iter().enumerate() {
+        match begun {
+            None if statement.begins() => begun = Some(at),
+            None if statement.ends() => {
+                return Err((statement.line, "no BEGIN precedes this statement".into()));
+            }
+            None => steps.push(at..at + 1),
+            Some(start) if statement.ends() => {
+                steps.push(start..at + 1);
+                begun = None;
+            }
+            Some(_) => {}
+        }
+    }
+    match begun {
+        Some(at) => Err((statements[at].line, "this transaction has no COMMIT".into())),
+        None => Ok(steps),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Migration, (u64, String)> {
+        Migration::parse(Path::new("1.sql"), text.to_owned())
+    }
+
+    #[test]
+    fn numbers_in_names_sort_by_value() {
+        let mut names = [
+            "10_a.sql",
+            "V10__a.sql",
+            "9_b.sql",
+            "0009_a.sql",
+            "V2__a.sql",
+        ];
+        names.sort_by_key(|name| sort_key(name));
+        assert_eq!(
+            names,
+            [
+                "0009_a.sql",
+                "9_b.sql",
+                "10_a.sql",
+                "V2__a.sql",
+                "V10__a.sql"
+            ]
+        );
+    }
+
+    #[test]
+    fn the_down_sections_of_other_tools_are_left_out() {
+        for marker in [
+            "-- migrate:down",
+            "--migrate:down transaction:false",
+            "-- +goose Down",
+            "-- +migrate Down",
+            "---- Down Migration",
+        ] {
+            let file = parse(&format!("SELECT 1\n{marker}\nDROP TABLE t;")).unwrap();
+            assert_eq!(
+                file.checksum(),
+                parse("SELECT 1").unwrap().checksum(),
+                "{marker}"
+            );
+            assert_eq!(file.down, Some(2));
+        }
+        let prose = parse("-- Down migrations are not needed.\nSELECT 1").unwrap();
+        assert_eq!(prose.statements.len(), 1);
+    }
+
+    #[test]
+    fn invalid_files_name_the_line() {
+        for text in [
+            "SELECT 1;\nBEGIN; SELECT 2; COMMIT;",
+            "\nBEGIN; SELECT 2; ROLLBACK;",
+            "SELECT 1;\nCOMMIT;",
+            "-- duet:no-transaction\nBEGIN; SELECT 1;",
+            "\n-- duet:notransaction\nSELECT 1;",
+            "-- migrate:down\n-- migrate:up\nSELECT 1;",
+            "SELECT 1;\n\\i other.sql",
+        ] {
+            assert_eq!(parse(text).unwrap_err().0, 2, "{text}");
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! `duet migrate`: applies the files of a directory to a cluster, each once and in order.
+
+mod files;
+mod history;
+mod request;
+mod retry;
+mod stepwise;
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use client::Client;
+use ulid::Ulid;
+
+use self::files::Migration;
+use self::history::{Record, State, literal};
+use self::request::Request;
+use self::retry::Retries;
+use super::connection::ConnectionArgs;
+use super::error::CliError;
+use super::terminal;
+
+/// The directory of a project's migrations.
+pub const DIRECTORY: &str = "migrations";
+/// The tables that record migrations and seeds.
+pub const TABLES: [&str; 2] = ["duet.migrations", "duet.seeds"];
+
+/// Arguments of `duet migrate`.
+#[derive(Args, Debug)]
+pub struct MigrateArgs {
+    /// Directory with the .sql files
+    #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
+    dir: PathBuf,
+    /// Continue a file without a transaction that has stopped halfway, at its statement N
+    #[arg(long, value_name = "N")]
+    resume_at: Option<NonZeroUsize>,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+/// Says what happens with a file that has stopped halfway.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resume {
+    /// It is an error.
+    Never,
+    /// It continues at the step with this position.
+    At(usize),
+    /// It continues at the statement that has failed, if those before it are unchanged.
+    AtFailure,
+}
+
+/// Runs `duet migrate`.
+pub async fn run(args: MigrateArgs) -> Result<(), CliError> {
+    let client = args.connection.client()?;
+    let resume = args
+        .resume_at
+        .map_or(Resume::Never, |number| Resume::At(number.get() - 1));
+    if apply_all(&client, &args.dir, resume).await? == 0 {
+        terminal::progress(format_args!("no new migrations in {}", args.dir.display()));
+    }
+    Ok(())
+}
+
+/// Applies the files that the cluster lacks, and returns how many this run has applied.
+pub async fn apply_all(
+    client: &Client,
+    directory: &Path,
+    mut resume: Resume,
+) -> Result<usize, CliError> {
+    let files = files::read_all(directory)?;
+    // Unlike the requests below, this one fails at once if the URL is wrong.
+    client.me().await?;
+    history::create(client).await?;
+    let mut records = history::read(client).await?;
+    if matches!(resume, Resume::At(_))
+        && records.iter().all(|record| record.state == State::Applied)
+    {
+        return Err(CliError::Usage(
+            "--resume-at: no migration has stopped halfway".into(),
+        ));
+    }
+    let mut applied = 0;
+    while let Some(file) = history::next(&files, &records)? {
+        let begun = records.iter().find(|record| record.name == file.name);
+        if let Some(record) = begun.filter(|record| record.state == State::Running) {
+            let (run, is_abandoned) = (
+                record.run.clone(),
+                stepwise::is_abandoned(client, record).await?,
+            );
+            records = history::read(client).await?;
+            let is_same = |record: &Record| record.run == run && record.state == State::Running;
+            if !is_abandoned || !records.iter().any(is_same) {
+                // The user has decided about another state than the current one.
+                resume = Resume::Never;
+                continue;
+            }
+        }
+        let run = Ulid::generate().to_string();
+        let done = match records.iter().find(|record| record.name == file.name) {
+            Some(record) => {
+                let first = first_step(file, record, resume)?;
+                resume_file(client, file, record, first, &run).await
+            }
+            None => apply_file(client, file, &records, &run).await,
+        };
+        resume = Resume::Never;
+        let now = match history::read(client).await {
+            Ok(now) => now,
+            Err(error) => return Err(done.err().unwrap_or(error)),
+        };
+        match (done, now.iter().find(|record| record.run == run)) {
+            (_, Some(own)) if own.state == State::Applied => {
+                applied += 1;
+                announce(file);
+            }
+            (Err(error), Some(own)) => {
+                let advice = stepwise::advice(file, own);
+                return Err(CliError::Migration(format!("{error}\n{advice}")));
+            }
+            (Err(error), None) if now == records => return Err(error),
+            // Another run was faster.
+            (Err(_), None) => {}
+            (Ok(()), _) => {
+                let path = file.path.display();
+                return Err(CliError::Migration(format!(
+                    "{path}: the file has run, but its row in duet.migrations was changed"
+                )));
+            }
+        }
+        records = now;
+    }
+    print_leftovers(&files, &records);
+    Ok(applied)
+}
+
+/// Applies a file that no run has begun.
+async fn apply_file(
+    client: &Client,
+    file: &Migration,
+    records: &[Record],
+    run: &str,
+) -> Result<(), CliError> {
+    let position = records.last().map_or(1, |last| last.position + 1);
+    let insert = |state: &str, checksum: String| {
+        format!(
+            "INSERT INTO duet.migrations (position, name, checksum, state, run) \
+             VALUES ({position}, {}, '{checksum}', '{state}', '{run}')",
+            literal(&file.name)
+        )
+    };
+    if !file.is_transaction {
+        let claim = insert("running", file.checksum_before(0));
+        return stepwise::apply(client, file, 0, (run, &claim)).await;
+    }
+    let request = Request::transaction(file, &insert("applied", file.checksum()));
+    let sent = request.send(client, Retries::Short).await;
+    sent.map_err(|failure| failure.error)
+}
+
+/// Returns the position of the step at which a file that has stopped halfway continues.
+fn first_step(file: &Migration, record: &Record, resume: Resume) -> Result<usize, CliError> {
+    let stopped = (record.step as usize).saturating_sub(1);
+    let is_same_before =
+        stopped <= file.steps.len() && file.checksum_before(stopped) == record.checksum;
+    let first = match resume {
+        Resume::At(first) => first,
+        Resume::AtFailure if record.state == State::Failed && is_same_before => stopped,
+        Resume::AtFailure | Resume::Never => {
+            let changed = match is_same_before {
+                true => "",
+                false => " The earlier statements have changed since then, so check the number.",
+            };
+            return Err(CliError::Migration(
+                stepwise::advice(file, record) + changed,
+            ));
+        }
+    };
+    stepwise::check_resume(file, first)?;
+    Ok(first)
+}
+
+async fn resume_file(
+    client: &Client,
+    file: &Migration,
+    record: &Record,
+    first: usize,
+    run: &str,
+) -> Result<(), CliError> {
+    let path = file.path.display();
+    if file.is_transaction && first > 0 {
+        return Err(CliError::Migration(format!(
+            "{path}: the file has begun without a transaction; restore its line `{}`",
+            files::NO_TRANSACTION
+        )));
+    }
+    terminal::progress(format_args!("resuming {path} at statement {}", first + 1));
+    let update = format!(
+        "UPDATE duet.migrations SET {}",
+        stepwise::pass_on(&record.run, run)
+    );
+    let name = literal(&file.name);
+    if !file.is_transaction {
+        let claim = format!("{update}, state = 'running' WHERE name = {name}");
+        return stepwise::apply(client, file, first, (run, &claim)).await;
+    }
+    let finish = format!(
+        "{update}, state = 'applied', step = NULL, line = NULL, checksum = '{}', seen_at = now() \
+         WHERE name = {name}",
+        file.checksum()
+    );
+    let sent = Request::transaction(file, &finish)
+        .send(client, Retries::Short)
+        .await;
+    sent.map_err(|failure| failure.error)
+}
+
+fn announce(file: &Migration) {
+    let down = file
+        .down
+        .map(|line| format!(", without its down section from line {line}"));
+    terminal::progress(format_args!(
+        "applied {}{}",
+        file.path.display(),
+        down.unwrap_or_default()
+    ));
+}
+
+/// Names the files without a record, and the records without a file.
+fn print_leftovers(files: &[Migration], records: &[Record]) {
+    for file in files.iter().filter(|file| file.is_empty()) {
+        let path = file.path.display();
+        terminal::progress(format_args!(
+            "skipped {path}, which has no statements to apply yet"
+        ));
+    }
+    for record in history::missing(files, records) {
+        let name = &record.name;
+        terminal::progress(format_args!(
+            "the cluster also has {name}, which this directory lacks"
+        ));
+    }
+}
+
+/// Returns the number of files that the cluster has applied.
+pub async fn count_applied(client: &Client) -> Result<usize, CliError> {
+    let records = history::read(client).await?;
+    Ok(records
+        .iter()
+        .filter(|record| record.state == State::Applied)
+        .count())
+}
+
+/// Runs a file as one transaction, unless the database has been seeded before.
+pub async fn seed(client: &Client, path: &Path) -> Result<(), CliError> {
+    const SEEDS: &str = "\
+        CREATE NAMESPACE IF NOT EXISTS duet;
+        CREATE TABLE IF NOT EXISTS duet.seeds (name TEXT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA');
+        SELECT name FROM duet.seeds";
+    let seeds = retry::send(client, SEEDS, Retries::Short).await?;
+    if seeds
+        .results
+        .last()
+        .is_some_and(|result| result.row_count > 0)
+    {
+        return Ok(());
+    }
+    let file = Migration::read(path)?;
+    if !file.is_transaction {
+        let path = path.display();
+        return Err(CliError::Migration(format!(
+            "{path}: a seed is always one transaction"
+        )));
+    }
+    if !file.is_empty() {
+        let record = format!("INSERT INTO duet.seeds VALUES ({})", literal(&file.name));
+        let sent = Request::transaction(&file, &record)
+            .send(client, Retries::Short)
+            .await;
+        sent.map_err(|failure| failure.error)?;
+        announce(&file);
+    }
+    Ok(())
+}

@@ -12,6 +12,7 @@ mod demo;
 mod dev;
 pub mod error;
 mod file_labels;
+mod init;
 mod local;
 mod migrate;
 mod new_cluster;
@@ -32,6 +33,8 @@ use self::connection::ConnectionArgs;
 /// The client commands of `duet`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Create a project with migrations, an agent, a page and a test
+    Init(init::InitArgs),
     /// Run a project on this machine, and update it when its files change
     ///
     /// Starts a node, applies the files in `migrations`, and writes the row types and runs the
@@ -71,7 +74,7 @@ impl Command {
     /// Returns the options with which the command connects to a cluster, if it does.
     fn connection(&self) -> Option<&ConnectionArgs> {
         match self {
-            Command::Demo(_) | Command::Dev(_) => None,
+            Command::Init(_) | Command::Dev(_) | Command::Demo(_) => None,
             Command::Migrate(args) => Some(&args.connection),
             Command::Sql(args) => Some(&args.connection),
             Command::Topic(args) => Some(&args.connection),
@@ -94,6 +97,7 @@ pub async fn run(command: Command) -> ExitCode {
         .filter(|given| given.lack_credentials());
     let password_file = connection.map(ConnectionArgs::password_file);
     let result = match command {
+        Command::Init(args) => init::run(&args),
         Command::Dev(args) => dev::run(args).await,
         Command::Migrate(args) => migrate::run(args).await,
         Command::Demo(args) => demo::run(args).await,

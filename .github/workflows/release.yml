@@ -1,5 +1,6 @@
 # Publishes a release when a tag like v1.2.3 is pushed: archives, Debian packages, their checksums,
-# install.sh, and a container image for both Linux platforms. Cargo.toml must have that version.
+# install.sh, a container image for both Linux platforms, and the server and the SDKs on PyPI and
+# npm. Cargo.toml and both SDKs must have that version.
 # Nothing is published unless the full tier of tests passes, at full size.
 name: release
 on:
@@ -33,27 +34,58 @@ jobs:
     runs-on: ${{ matrix.runner }}
     container: ${{ matrix.container }}
     timeout-minutes: 180
+    env:
+      # The oldest macOS for the compilers, and for the tag of the wheel.
+      MACOSX_DEPLOYMENT_TARGET: "13.0"
     defaults:
       run:
         shell: bash
     steps:
       - uses: actions/checkout@v7
-      - name: Compare the tag with the version in Cargo.toml
-        run: grep --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      - name: Compare the tag with the versions of the server and the SDKs
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          grep --line-regexp "version = \"$version\"" Cargo.toml
+          grep --line-regexp "version = \"$version\"" sdk/python/pyproject.toml
+          grep --line-regexp "  \"version\": \"$version\"," sdk/typescript/package.json
+      - name: Install Python
+        if: matrix.container
+        run: apt-get update && apt-get install --yes python3-venv
       - name: Build
         run: |
           # In a container the checkout belongs to another user, so git refuses to read it without
           # this.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          cargo xtask dist --target ${{ matrix.target }}
+          cargo xtask dist --all-platforms --target ${{ matrix.target }}
       - name: Run three nodes with the binary
         run: target/${{ matrix.target }}/dist/duet demo
+      - name: Install the packages for pip and npm
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install target/dist/*.whl
+          "$RUNNER_TEMP/venv/bin/duet" --version
+          npm install --global --prefix "$RUNNER_TEMP/npm" ./target/dist/*.tgz
+          "$RUNNER_TEMP/npm/bin/duet" --version
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           path: |
             target/dist/*.tar.gz
             target/dist/*.deb
+            target/dist/duetdb_server-*.whl
+            target/dist/duetdb-server-[a-z]*.tgz
+          if-no-files-found: error
+      # These packages are the same on every platform.
+      - uses: actions/upload-artifact@v7
+        if: matrix.target == 'x86_64-unknown-linux-gnu'
+        with:
+          name: portable
+          path: |
+            target/dist/duetdb-[0-9]*
+            target/dist/duetdb-server-[0-9]*.tgz
           if-no-files-found: error
 
   image:
@@ -124,5 +156,46 @@ jobs:
           sed "s|^releases_default=\"\"\$|releases_default=\"$releases\"|" deploy/install.sh >dist/install.sh
           grep --quiet "^releases_default=\"$releases\"" dist/install.sh
           cd dist
-          sha256sum -- *.tar.gz *.deb install.sh >SHA256SUMS
+          sha256sum -- *.tar.gz *.deb *.whl *.tgz install.sh >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes "${kind[@]}" -- *
+
+  pypi:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      # PyPI trusts this workflow, so it needs no token.
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          path: files
+          merge-multiple: true
+      - run: mkdir dist && mv files/*.whl dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          skip-existing: true
+
+  npm:
+    needs: publish
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          merge-multiple: true
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          registry-url: https://registry.npmjs.org
+      - name: Publish
+        env:
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          if [[ "$version" == *-* ]]; then tag=next; else tag=latest; fi
+          # The binaries come before the package that depends on them.
+          for file in duetdb-server-[a-z]*.tgz duetdb-server-[0-9]*.tgz duetdb-[0-9]*.tgz; do
+            # A repeated job continues where it has failed.
+            if [[ -z "$(npm view "${file%-"$version".tgz}@$version" version 2>/dev/null)" ]]; then
+              npm publish --tag "$tag" "./$file"
+            fi
+          done

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import sys
 from subprocess import Popen, check_output
 
@@ -89,6 +90,28 @@ def test_typescript_from_a_tarball(tmp_path):
         const text: string = rows[0].n;""")
     tsc = [ROOT / "node_modules/.bin/tsc", "--strict", "--noEmit", "--module", "nodenext"]
     check_output([*tsc, "typed.ts"], cwd=tmp_path)
+
+
+def test_the_fixtures_find_the_server_of_the_packages(tmp_path):
+    dist, project = tmp_path / "dist", tmp_path / "project"
+    pack = ["cargo", "xtask", "dist", "--binary", os.environ["DUET_BIN"], "--out", dist]
+    check_output(pack, cwd=ROOT)
+    project.mkdir()
+    for block in blocks((ROOT / "docs/testing-workers.md").read_text(), r"\w+"):
+        # The first line is a comment with the name of the file.
+        (project / block.split()[1]).write_text(block)
+    (project / "package.json").write_text('{"type": "module"}')
+    check_output([sys.executable, "-m", "venv", "venv"], cwd=project)
+    check_output(["venv/bin/pip", "install", "pytest", *dist.glob("*.whl")], cwd=project)
+    check_output(["npm", "install", "--no-audit", "--no-fund", *dist.glob("*.tgz")], cwd=project)
+    shutil.rmtree(dist)
+
+    # Only the packages can provide the server.
+    options = {"cwd": project, "env": {"PATH": str(tmp_path)}, "text": True, "timeout": WAIT}
+    assert "1 passed" in check_output(["venv/bin/pytest"], **options)
+    node = [shutil.which("node"), "--test", "--test-reporter=tap", "billing.test.js"]
+    assert "# pass 1" in check_output(node, **options)
+    shutil.rmtree(project)
 
 
 def test_the_readme_shows_the_worker_of_the_guide():

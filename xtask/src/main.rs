@@ -54,7 +54,8 @@ usage: cargo xtask COMMAND
                         --rounds N, --answers 20,200, --answer-rounds N, --out DIR
   dist [OPTIONS]        build a release and package it in target/dist; --binary PATH packages an
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
-                        version for this machine
+                        version for this machine, --out DIR is another directory, and with
+                        --all-platforms the npm package depends on the binaries of all platforms
   record-release COMMIT write the data, backups and interface of a release to cluster-tests/releases
   rust-items COMMIT     print the public items of `api` and `client` in a commit
   readme                run the commands of README.md and docs/walkthrough.md

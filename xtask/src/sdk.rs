@@ -39,7 +39,8 @@ pub fn check(root: &Path) -> Result<()> {
     let programs = install(root)?;
     python(&programs, root, "ruff", &ruff(&["format", "--check"]))?;
     python(&programs, root, "ruff", &ruff(&["check"]))?;
-    python(&programs, root, "mypy", &["--strict", "python/src"])?;
+    let typed = ["--strict", "python/src", "../examples/chat/python"];
+    python(&programs, root, "mypy", &typed)?;
     cargo::run(&mut npm(root, &["run", "--silent", "check"]))
 }
 
@@ -69,13 +70,15 @@ fn npm(root: &Path, args: &[&str]) -> Command {
     npm
 }
 
-/// Returns the arguments of ruff for the SDK, the tests of libraries for agents, and the benchmark.
+/// Returns the arguments of ruff for the SDK and the other programs in Python.
 fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
     let files = [
         ".",
         "../cluster-tests/drivers/agents",
         "../cluster-tests/drivers/search",
         "../bench/workers",
+        "../examples/chat/python",
+        "../xtask/src/dist",
     ];
     [command, &["--quiet", "--config", "ruff.toml"], &files].concat()
 }

@@ -1,4 +1,4 @@
-//! Creates the archive `duet-VERSION-TARGET.tar.gz`.
+//! Creates the archive `duet-VERSION-TARGET.tar.gz`, and the archives that npm installs.
 //!
 //! It does not use `tar`, because the options for owners, times and the order of files differ
 //! between systems.
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{File, Release};
+use super::Release;
 
 /// Block size of a tar archive, in bytes.
 const BLOCK_BYTES: usize = 512;
@@ -20,31 +20,55 @@ const PATH_BYTES_MAX: usize = 100;
 pub fn write(release: &Release, dir: &Path) -> Result<PathBuf> {
     let name = format!("duet-{}-{}", release.version, release.target);
     let path = dir.join(format!("{name}.tar.gz"));
+    let files = release.files.iter();
+    let files: Vec<_> = files
+        .map(|(path, file)| (path.as_str(), file.mode, &file.contents[..]))
+        .collect();
+    write_files(release, &name, &files, &path)?;
+    Ok(path)
+}
+
+/// Writes an archive whose directory `top` contains `files`, each with its path and mode.
+pub fn write_files(
+    release: &Release,
+    top: &str,
+    files: &[(&str, u32, &[u8])],
+    path: &Path,
+) -> Result<()> {
     let file =
-        std::fs::File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+        std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
     // With `-n` the header has no name and no time, so that the same files always give the same
     // archive.
     let mut gzip = Command::new("gzip")
-        .args(["-n", "-9"])
+        .args(["-n", if release.is_debug_build() { "-1" } else { "-9" }])
         .stdin(Stdio::piped())
         .stdout(file)
         .spawn()
         .context("cannot start gzip")?;
     let input = gzip.stdin.take().context("cannot open the input of gzip")?;
-    let written = write_tar(release, &name, BufWriter::new(input));
+    let written = write_tar(top, files, release.time, BufWriter::new(input));
     let status = gzip.wait().context("cannot wait for gzip")?;
     if !status.success() {
         bail!("gzip exited with {status}");
     }
-    written.with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(path)
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn write_tar(release: &Release, top: &str, mut out: impl Write) -> Result<()> {
-    for (path, file) in &release.files {
-        out.write_all(&header(&format!("{top}/{path}"), file, release.time)?)?;
-        out.write_all(&file.contents)?;
-        let padding = file.contents.len().next_multiple_of(BLOCK_BYTES) - file.contents.len();
+fn write_tar(
+    top: &str,
+    files: &[(&str, u32, &[u8])],
+    time: u64,
+    mut out: impl Write,
+) -> Result<()> {
+    for &(path, mode, contents) in files {
+        out.write_all(&header(
+            &format!("{top}/{path}"),
+            mode,
+            contents.len(),
+            time,
+        )?)?;
+        out.write_all(contents)?;
+        let padding = contents.len().next_multiple_of(BLOCK_BYTES) - contents.len();
         out.write_all(&[0; BLOCK_BYTES][..padding])?;
     }
     // Two empty blocks end the archive.
@@ -53,7 +77,7 @@ fn write_tar(release: &Release, top: &str, mut out: impl Write) -> Result<()> {
 }
 
 /// Returns the header block of a file, in the ustar format of POSIX. The owner is root.
-fn header(path: &str, file: &File, time: u64) -> Result<[u8; BLOCK_BYTES]> {
+fn header(path: &str, mode: u32, bytes: usize, time: u64) -> Result<[u8; BLOCK_BYTES]> {
     ensure!(
         path.len() <= PATH_BYTES_MAX,
         "the path is longer than {PATH_BYTES_MAX} bytes: {path}"
@@ -63,10 +87,10 @@ fn header(path: &str, file: &File, time: u64) -> Result<[u8; BLOCK_BYTES]> {
         block[at..at + text.len()].copy_from_slice(text.as_bytes());
     };
     set(0, path);
-    set(100, &format!("{:07o}", file.mode));
+    set(100, &format!("{mode:07o}"));
     set(108, "0000000");
     set(116, "0000000");
-    set(124, &format!("{:011o}", file.contents.len()));
+    set(124, &format!("{bytes:011o}"));
     set(136, &format!("{time:011o}"));
     // The format requires that the field of the checksum contains spaces while the checksum is
     // calculated.

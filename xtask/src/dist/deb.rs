@@ -5,13 +5,12 @@
 //! system.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Release, output, read, recreate};
+use super::{Release, output, put, read, recreate};
 use crate::{cargo, setup};
 
 /// Paths of the archive's files in the package. A directory ends with `/`.
@@ -113,6 +112,9 @@ pub fn write(release: &Release, root: &Path, dir: &Path) -> Result<PathBuf> {
 
     let path = dir.join(format!("duet_{version}_{architecture}.deb"));
     let mut build = Command::new("dpkg-deb");
+    if release.is_debug_build() {
+        build.arg("-Znone");
+    }
     build.args(["--root-owner-group", "--build"]);
     build.arg(&tree).arg(&path);
     output(build.env("SOURCE_DATE_EPOCH", release.time.to_string()))?;
@@ -157,22 +159,6 @@ fn packaged_unit(unit: &[u8]) -> Result<Vec<u8>> {
         unit = unit.replace(from, to);
     }
     Ok(unit.into_bytes())
-}
-
-/// Writes a file below `tree`. Sets the mode explicitly, because that of new files depends on the
-/// umask.
-fn put(tree: &Path, path: &str, mode: u32, contents: &[u8]) -> Result<()> {
-    let file = tree.join(path);
-    let parent = file.parent().context("the file has no parent directory")?;
-    fs::create_dir_all(parent)?;
-    for dir in parent.ancestors().take_while(|dir| dir.starts_with(tree)) {
-        fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
-    }
-    fs::write(&file, contents).with_context(|| format!("cannot write {}", file.display()))?;
-    Ok(fs::set_permissions(
-        &file,
-        fs::Permissions::from_mode(mode),
-    )?)
 }
 
 /// Returns the packages with the libraries that the binary needs, such as `libc6 (>= 2.34)`.

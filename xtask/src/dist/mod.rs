@@ -1,23 +1,32 @@
 //! `cargo xtask dist`: creates the files of a release.
 //!
-//! These are an archive, which deploy/install.sh installs into any directory, a Debian package, and
-//! the checksums of both. The same binary and commit always result in the same archive.
+//! These are an archive, which deploy/install.sh installs into any directory, a Debian package, the
+//! packages of the server and the SDKs for pip and npm, and the checksums of all. The same binary
+//! and commit always result in the same archive.
 
 mod archive;
 mod build;
 mod deb;
 #[cfg(test)]
 pub mod install_tests;
+mod npm;
+#[cfg(test)]
+mod package_tests;
+mod release;
+mod sdks;
+mod wheel;
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use self::release::{File, Release};
 use crate::cargo::{self, Workspace};
-use crate::{Usage, setup};
+use crate::{Usage, sdk, setup};
 
 /// Shells for which Duet has completions, and the path of each file below the installation
 /// directory.
@@ -35,23 +44,9 @@ const DOCUMENTS: &[&str] = &[
     "deploy/duet.toml",
 ];
 const CHECKSUMS: &str = "SHA256SUMS";
-
-/// Contents of the archive and the package.
-struct Release {
-    /// Version of the binary, such as `0.1.0`.
-    version: String,
-    /// Rust target, such as `x86_64-unknown-linux-gnu`.
-    target: String,
-    /// Modification time of all packaged files, in seconds since 1970.
-    time: u64,
-    /// Files by their path in the archive.
-    files: BTreeMap<String, File>,
-}
-
-struct File {
-    mode: u32,
-    contents: Vec<u8>,
-}
+/// Directory with the files of the server's packages for pip and npm.
+const SERVER_FILES: &str = "deploy/server-packages";
+const SERVER_SUMMARY: &str = "The server and the command line of the database Duet";
 
 #[derive(Default)]
 struct Options {
@@ -61,6 +56,10 @@ struct Options {
     /// if the packaged binary is for another platform.
     native: Option<PathBuf>,
     target: Option<String>,
+    /// Directory for the files, instead of `target/dist`.
+    out: Option<PathBuf>,
+    /// Whether the npm packages of all platforms will be published together with this one.
+    all_platforms: bool,
 }
 
 pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
@@ -74,7 +73,10 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
         }
     };
     let native = options.native.as_ref().unwrap_or(&binary);
-    let out = workspace.target_dir()?.join("dist");
+    let out = match options.out {
+        Some(out) => out,
+        None => workspace.target_dir()?.join("dist"),
+    };
     fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
 
     let release = Release::collect(workspace.root(), &binary, native, target, &out)?;
@@ -86,8 +88,34 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
         ),
         Some(reason) => eprintln!("xtask: skipping the Debian package: {reason}"),
     }
+    if !npm::supports(&release.target) {
+        let target = &release.target;
+        eprintln!("xtask: skipping the packages for pip and npm: there are none for {target}");
+    } else if let Some(tool) = ["python3", "npm"]
+        .iter()
+        .find(|tool| !setup::on_path(&[tool]))
+    {
+        eprintln!("xtask: skipping the packages for pip and npm: {tool} is missing");
+    } else {
+        write_packages(&release, workspace.root(), options.all_platforms, &out)?;
+    }
     write_checksums(&release, &out)?;
     println!("{}", out.join(CHECKSUMS).display());
+    Ok(())
+}
+
+/// Writes the packages of the server and the SDKs for pip and npm, and prints their paths.
+fn write_packages(release: &Release, root: &Path, all_platforms: bool, out: &Path) -> Result<()> {
+    let python = sdk::install(root)?.join("python");
+    for path in [
+        wheel::write(release, root, &python, out)?,
+        sdks::wheel(release, root, &python, out)?,
+        npm::write_binary(release, root, out)?,
+        npm::write_command(release, root, all_platforms, out)?,
+        sdks::npm(root, out)?,
+    ] {
+        println!("{}", path.display());
+    }
     Ok(())
 }
 
@@ -109,6 +137,8 @@ impl Options {
                 "--binary" => options.binary = Some(existing(value()?)?),
                 "--native" => options.native = Some(existing(value()?)?),
                 "--target" => options.target = Some(value()?.clone()),
+                "--out" => options.out = Some(std::path::absolute(value()?)?),
+                "--all-platforms" => options.all_platforms = true,
                 _ => return Err(Usage(format!("`dist` has no option `{flag}`")).into()),
             }
         }
@@ -214,13 +244,24 @@ fn source_time(root: &Path) -> Result<u64> {
 /// Writes the checksums of this version's archives and packages in `dir`, in the format of
 /// `sha256sum`.
 fn write_checksums(release: &Release, dir: &Path) -> Result<()> {
-    let archive = format!("duet-{}-", release.version);
-    let package = format!("duet_{}_", deb::version(&release.version));
+    let version = &release.version;
+    // A version that Python cannot express has no wheels.
+    let python = wheel::version(version).unwrap_or_default();
+    let starts_and_ends = [
+        (format!("duet-{version}-"), ".tar.gz".to_owned()),
+        (
+            format!("duet_{}_", deb::version(version)),
+            ".deb".to_owned(),
+        ),
+        (format!("duetdb-{python}-"), ".whl".to_owned()),
+        (format!("duetdb_server-{python}-"), ".whl".to_owned()),
+        ("duetdb".to_owned(), format!("-{version}.tgz")),
+    ];
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let archived = name.starts_with(&archive) && name.ends_with(".tar.gz");
-        if archived || (name.starts_with(&package) && name.ends_with(".deb")) {
+        let mut kinds = starts_and_ends.iter();
+        if kinds.any(|(start, end)| name.starts_with(start) && name.ends_with(end)) {
             names.push(name);
         }
     }
@@ -239,6 +280,22 @@ fn write_checksums(release: &Release, dir: &Path) -> Result<()> {
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Writes a file below `tree`. Sets the mode explicitly, because that of new files depends on the
+/// umask.
+fn put(tree: &Path, path: &str, mode: u32, contents: &[u8]) -> Result<()> {
+    let file = tree.join(path);
+    let parent = file.parent().context("the file has no parent directory")?;
+    fs::create_dir_all(parent)?;
+    for dir in parent.ancestors().take_while(|dir| dir.starts_with(tree)) {
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+    }
+    fs::write(&file, contents).with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(fs::set_permissions(
+        &file,
+        fs::Permissions::from_mode(mode),
+    )?)
 }
 
 /// Creates an empty directory and deletes any previous contents.

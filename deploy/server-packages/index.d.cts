@@ -1,0 +1,2 @@
+/** The absolute path of the program `duet`. */
+export const binary: string;

@@ -137,6 +137,18 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
     assert.deepEqual([parts.at(-1).state, metadata.error], ["input-available", null]);
   });
 
+  test("the_result_of_a_tool_can_have_bytes", async (t) => {
+    const read = anyInput(async (_, { job }) => {
+      const { rows } = await job.query("SELECT $1::bytea AS b, 7::bigint AS n", ["\\x00ff"]);
+      return [...rows, Buffer.of(1)];
+    });
+    const { alice, chat } = await start(t, { tools: { read } });
+    await chat.sendMessage({ text: script({ calls: [["read", {}]] }, DONE) });
+    const { output } = chat.lastMessage.parts.find(({ type }) => type === "tool-read");
+    assert.deepEqual(output, [{ b: "\\x00ff", n: "7" }, "\\x01"]);
+    await assertEqualsReload(alice, chat);
+  });
+
   test("a_failed_tool_gives_the_model_another_turn", async (t) => {
     let runs = 0;
     const writing = (then) => anyInput((_, { job }) => (job.write(ADD, [`${++runs}`]), then(job)));

@@ -65,6 +65,19 @@ export function json(value: unknown): string {
   return JSON.stringify(value, jsonPart);
 }
 
+/** Works like `json`, but turns bytes into the text of a BYTES parameter, such as `\xff`. */
+export function jsonWithBytes(value: unknown): string {
+  return JSON.stringify(value, function (this: Row, name, part: unknown) {
+    // For a Buffer, `part` is already the result of its `toJSON`.
+    const original = this[name];
+    return original instanceof Uint8Array ? bytesText(original) : jsonPart(name, part);
+  });
+}
+
+function bytesText(bytes: Uint8Array): string {
+  return `\\x${Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+}
+
 function jsonPart(_: string, part: unknown): unknown {
   return typeof part === "bigint" ? String(part) : (numbers(part) ?? part);
 }
@@ -130,10 +143,7 @@ export function encode(value: unknown): [cell: unknown, type: string | null] {
     return [String(value), BigInt.asIntN(64, value) === value ? "BIGINT" : "NUMERIC"];
   }
   if (value instanceof Date) return [value.toISOString(), "TIMESTAMPTZ"];
-  if (value instanceof Uint8Array) {
-    const digits = Array.from(value, (byte) => byte.toString(16).padStart(2, "0"));
-    return [`\\x${digits.join("")}`, "BYTES"];
-  }
+  if (value instanceof Uint8Array) return [bytesText(value), "BYTES"];
   const elements = Array.isArray(value) ? value : numbers(value);
   if (elements) return [elements.map(element), null];
   // JSON would turn a Map, a Blob or a Promise into an empty object.

@@ -6,7 +6,7 @@ import { DuetError, Reject, RetryLater } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
 import { failed, type Part } from "../parts.js";
-import { json, repaired } from "../values.js";
+import { jsonWithBytes, repaired } from "../values.js";
 import type { StoredAnswer } from "./answer.js";
 import type { Context } from "./model.js";
 
@@ -40,7 +40,7 @@ export async function runTool(
       hasBegun = true;
       const result = await execute(context, part, call, messages);
       hasReturned = true;
-      const output: unknown = JSON.parse(json(result ?? null), (_, value: unknown) =>
+      const output: unknown = JSON.parse(jsonWithBytes(result ?? null), (_, value: unknown) =>
         typeof value === "string" ? repaired(value) : value,
       );
       return { changed: { [call.at]: { ...part, state: "output-available", output } } };

@@ -79,6 +79,7 @@ impl Node {
                 format!("--rpc={rpc}"),
             ])
             .envs(std::env::vars_os().filter(|(name, _)| PASSED_ON.iter().any(|own| name == own)))
+            .env("NO_COLOR", "1")
             .stdout(Stdio::null())
             .stderr(File::create(LOG).map_err(CliError::file(Path::new(LOG)))?);
         let mut process = Group::start("node", &mut command)?;

@@ -155,8 +155,8 @@ fn check_order(file: &Migration, records: &[Record]) -> Result<(), CliError> {
     match records.last() {
         Some(last) if sort_key(&last.name) > sort_key(&file.name) => {
             Err(CliError::Migration(format!(
-                "{}: the file is new, but sorts before {}, which has already run; rename it so that it \
-             comes last",
+                "{}: the file is new, but sorts before {}, which has already run; rename it so \
+                 that it comes last",
                 file.path.display(),
                 last.name
             )))

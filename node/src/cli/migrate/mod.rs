@@ -3,6 +3,7 @@
 mod files;
 mod history;
 mod request;
+mod resume;
 mod retry;
 mod stepwise;
 
@@ -16,6 +17,7 @@ use ulid::Ulid;
 use self::files::Migration;
 use self::history::{Record, State, literal};
 use self::request::Request;
+pub use self::resume::Resume;
 use self::retry::Retries;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
@@ -37,17 +39,6 @@ pub struct MigrateArgs {
     resume_at: Option<NonZeroUsize>,
     #[command(flatten)]
     pub(super) connection: ConnectionArgs,
-}
-
-/// Says what happens with a file that has stopped halfway.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resume {
-    /// It is an error.
-    Never,
-    /// It continues at the step with this position.
-    At(usize),
-    /// It continues at the statement that has failed, if those before it are unchanged.
-    AtFailure,
 }
 
 /// Runs `duet migrate`.
@@ -99,7 +90,7 @@ pub async fn apply_all(
         let run = Ulid::generate().to_string();
         let done = match records.iter().find(|record| record.name == file.name) {
             Some(record) => {
-                let first = first_step(file, record, resume)?;
+                let first = resume::first_step(file, record, resume)?;
                 resume_file(client, file, record, first, &run).await
             }
             None => apply_file(client, file, &records, &run).await,
@@ -115,7 +106,7 @@ pub async fn apply_all(
                 announce(file);
             }
             (Err(error), Some(own)) => {
-                let advice = stepwise::advice(file, own);
+                let advice = resume::advice(file, own);
                 return Err(CliError::Migration(format!("{error}\n{advice}")));
             }
             (Err(error), None) if now == records => return Err(error),
@@ -158,28 +149,7 @@ async fn apply_file(
     sent.map_err(|failure| failure.error)
 }
 
-/// Returns the position of the step at which a file that has stopped halfway continues.
-fn first_step(file: &Migration, record: &Record, resume: Resume) -> Result<usize, CliError> {
-    let stopped = (record.step as usize).saturating_sub(1);
-    let is_same_before =
-        stopped <= file.steps.len() && file.checksum_before(stopped) == record.checksum;
-    let first = match resume {
-        Resume::At(first) => first,
-        Resume::AtFailure if record.state == State::Failed && is_same_before => stopped,
-        Resume::AtFailure | Resume::Never => {
-            let changed = match is_same_before {
-                true => "",
-                false => " The earlier statements have changed since then, so check the number.",
-            };
-            return Err(CliError::Migration(
-                stepwise::advice(file, record) + changed,
-            ));
-        }
-    };
-    stepwise::check_resume(file, first)?;
-    Ok(first)
-}
-
+/// Applies the rest of a file, from the step at position `first`.
 async fn resume_file(
     client: &Client,
     file: &Migration,

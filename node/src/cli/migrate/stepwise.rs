@@ -1,4 +1,4 @@
-//! Applies a file that has opted out of its transaction, and resumes one that has stopped halfway.
+//! Applies a file that has opted out of its transaction.
 //!
 //! Before each step of the file, the request writes its number into the file's record. So the
 //! record says which steps have run, whenever the request ends.
@@ -12,7 +12,6 @@ use super::history::{self, Record, State, literal};
 use super::request::Request;
 use super::retry::{self, Retries};
 use crate::cli::error::CliError;
-use crate::cli::sql::statements::Statement;
 use crate::cli::terminal;
 use crate::limits::MIGRATION_SILENCE_MAX_MS;
 
@@ -102,72 +101,4 @@ pub async fn is_abandoned(client: &Client, record: &Record) -> Result<bool, CliE
         last = now;
     }
     Ok(true)
-}
-
-/// Says how far a file got, and how to go on.
-pub fn advice(file: &Migration, record: &Record) -> String {
-    let (place, step) = (file.place(record.line), record.step);
-    let before = match step {
-        1 => "",
-        _ => " The statements before it have taken effect, and those after it have not run.",
-    };
-    match record.state {
-        State::Failed => format!(
-            "{place}: statement {step} has failed, and the file is not a transaction.{before} \
-             Correct the cause, then run `duet migrate --resume-at {step}`."
-        ),
-        State::Running | State::Applied => format!(
-            "{place}: a run was interrupted at statement {step}, and the file is not a \
-             transaction.{before} Check whether that statement has taken effect; system.jobs shows \
-             whether it still runs. Then run `duet migrate --resume-at {step}` to repeat it, or \
-             `--resume-at {}` to skip it.",
-            step + 1
-        ),
-    }
-}
-
-/// Checks that the file can continue at the step with this position.
-pub fn check_resume(file: &Migration, first: usize) -> Result<(), CliError> {
-    if first > file.steps.len() {
-        return Err(CliError::Usage(format!(
-            "--resume-at: {} has only {} statement(s)",
-            file.path.display(),
-            file.steps.len()
-        )));
-    }
-    let (skipped, rest) = file.statements.split_at(file.start_of(first));
-    let copy = skipped.iter().position(may_copy);
-    let Some((copy, drop)) = copy.zip(rest.iter().find(|statement| may_drop(statement))) else {
-        return Ok(());
-    };
-    let step = file
-        .steps
-        .iter()
-        .take_while(|step| step.end <= copy)
-        .count();
-    Err(CliError::Migration(format!(
-        "{}: cannot resume between the write in line {} and this DROP, because the server checks \
-         only within one run that a copy has reached the rows of all users. Repeat the write with \
-         `duet migrate --resume-at {}`, or move the DROP to a new file if the copy is complete.",
-        file.place(drop.line),
-        skipped[copy].line,
-        step + 1
-    )))
-}
-
-/// Returns true if a statement may copy only the caller's rows.
-fn may_copy(statement: &Statement) -> bool {
-    let has = |keyword: &str| statement.words.iter().any(|word| word == keyword);
-    statement.starts_with(&["UPDATE", "MERGE", "WITH", "DO"])
-        || (statement.starts_with(&["INSERT"]) && has("SELECT"))
-        || (statement.starts_with(&["CREATE"]) && has("TABLE") && has("SELECT"))
-        || (statement.starts_with(&["SELECT"]) && has("INTO"))
-}
-
-/// Returns true if a statement may drop a column or a table.
-fn may_drop(statement: &Statement) -> bool {
-    const HARMLESS: [&str; 6] = ["INDEX", "CONSTRAINT", "DEFAULT", "NOT", "POLICY", "VIEW"];
-    let mut pairs = statement.words.windows(2);
-    pairs.any(|pair| pair[0] == "DROP" && !HARMLESS.contains(&pair[1].as_str()))
-        || (statement.starts_with(&["DO"]) && statement.text.to_uppercase().contains("DROP"))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Language;
+use super::language::Language;
 
 /// The packages that only a worker in TypeScript needs.
 const WORKER_PACKAGES: [&str; 2] = ["@ai-sdk/openai-compatible", "zod"];

@@ -1,5 +1,6 @@
 //! `duet init`: writes a new project into an empty directory.
 
+mod language;
 mod manifest;
 mod template;
 
@@ -7,8 +8,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 
+use self::language::Language;
 use super::error::CliError;
 use super::terminal;
 
@@ -28,12 +30,6 @@ pub struct InitArgs {
     language: Language,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Language {
-    Typescript,
-    Python,
-}
-
 /// Runs `duet init`.
 pub fn run(args: &InitArgs) -> Result<(), CliError> {
     create(&args.directory, args.language)?;
@@ -48,7 +44,7 @@ pub fn run(args: &InitArgs) -> Result<(), CliError> {
     Ok(io::stdout().write_all(terminal::escaped(&text).as_bytes())?)
 }
 
-/// Writes the project. It replaces no file, and writes none if the directory or its name is refused.
+/// Writes the project. It replaces no file, and writes none if it refuses the directory.
 fn create(directory: &Path, language: Language) -> Result<(), CliError> {
     let name = name_of(directory)?;
     require_empty(directory)?;

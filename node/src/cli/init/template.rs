@@ -1,7 +1,8 @@
 //! The files of a new project. They are those of `examples/chat`, without its rooms and its
 //! launcher, so the example's checks and tests cover them.
 
-use super::{Language, manifest};
+use super::language::Language;
+use super::manifest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -334,15 +334,18 @@ async fn the_password_never_leaves_the_machine() {
     assert_eq!(nobody.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// Returns the commands on the first screen of README.md after `duet serve`.
-fn readme_commands() -> Vec<String> {
-    let readme = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../README.md");
-    let readme = fs::read_to_string(readme).unwrap();
-    let (_, section) = readme.split_once("<!-- readme-check: start -->").unwrap();
-    let (section, _) = section.split_once("<!-- readme-check: end -->").unwrap();
-    let blocks = section.split("```sh\n").skip(1);
+/// Returns the blocks of code in a language on a page.
+fn blocks(page: &str, language: &str) -> Vec<String> {
+    let text = fs::read_to_string(crate::sdk::root().join(page)).unwrap();
+    let start = format!("```{language}\n");
+    let blocks = text.split(&start).skip(1);
     let blocks = blocks.map(|block| block.split("```").next().unwrap().to_owned());
-    let mut blocks: Vec<String> = blocks.collect();
+    blocks.collect()
+}
+
+/// Returns the commands of the example in README.md after `duet serve`.
+fn readme_commands() -> Vec<String> {
+    let mut blocks = blocks("README.md", "sh");
     assert_eq!(blocks.remove(0), "duet serve\n");
     blocks
 }
@@ -371,4 +374,58 @@ async fn the_first_commands_of_the_readme_show_a_row_its_message_and_an_answer()
     // no message.
     let left = newcomer.succeeds(consume);
     assert!(left.contains("(0 rows)"), "{left}");
+}
+
+#[tokio::test]
+async fn the_readmes_worker_and_the_next_pages_continue_its_example() {
+    let mut newcomer = Newcomer::new();
+    newcomer.serve();
+    newcomer.next_command(1).await;
+    // The README's worker answers the question, instead of the commands that follow.
+    newcomer.succeeds(&readme_commands()[0]);
+    let worker = blocks("README.md", "python")[0].replace(".run()", ".run_until_idle()");
+    let mut python = crate::sdk::interpreter();
+    python.args(["-c", &worker]).env("DUET_URL", newcomer.url());
+    python.env("PYTHONPATH", crate::sdk::root().join("sdk/python/src"));
+    let output = python.env_remove("DUET_TOKEN").output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let rows = newcomer
+        .succeeds("duet sql -c \"EXECUTE AS USER 'alice' (SELECT body FROM chat.messages)\"");
+    assert!(rows.contains("You asked: Is anybody there?"), "{rows}");
+
+    let schema = include_str!("../../../../examples/chat/schema.sql");
+    let guide = [schema, &blocks("docs/sdk.md", "sql")[0]].concat();
+    fs::write(newcomer.path("guide.sql"), guide).unwrap();
+    newcomer.succeeds("duet sql -f guide.sql");
+
+    let requests = blocks("docs/http.md", "sh").concat();
+    let requests = requests.replace("http://127.0.0.1:8080", &newcomer.url());
+    let responses = newcomer.succeeds(&requests.replace("curl -s", "curl -s --fail-with-body"));
+    assert!(responses.contains("Buy milk"), "{responses}");
+}
+
+#[test]
+fn no_page_has_a_schema_of_its_own_for_the_chat() {
+    let root = crate::sdk::root();
+    let mut paths = vec![root.join("README.md"), root.join("docs")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(
+                fs::read_dir(path)
+                    .unwrap()
+                    .map(|entry| entry.unwrap().path()),
+            );
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            let text = fs::read_to_string(&path)
+                .unwrap()
+                .replace(" IF NOT EXISTS", "");
+            for table in ["chat.messages", "chat.tokens", "chat.todos"] {
+                let creates = text.contains(&format!("TABLE {table} ("));
+                assert!(
+                    !creates,
+                    "{path:?} must take {table} from examples/chat/schema.sql"
+                );
+            }
+        }
+    }
 }

@@ -4,6 +4,7 @@ mod client_commands;
 mod dev;
 mod first_run;
 mod imports;
+mod init;
 mod migrate;
 mod new_project;
 mod prompt;

@@ -74,6 +74,15 @@ impl Client {
         request: &SqlRequest,
         options: &RequestOptions,
     ) -> Result<Answer<T>, Error> {
+        self.execute_json(request, options).await
+    }
+
+    /// Same as [`Client::execute_as`], for a body with fields that [`SqlRequest`] lacks.
+    pub async fn execute_json<T: DeserializeOwned>(
+        &self,
+        request: &(impl serde::Serialize + Sync),
+        options: &RequestOptions,
+    ) -> Result<Answer<T>, Error> {
         let call = Call {
             method: Method::POST,
             path: paths::SQL,

@@ -47,6 +47,11 @@ impl Background {
         self.services.live.start_relay();
         let services = Arc::clone(&self.services);
         tokio::spawn(async move { services.sql.end_locked_out().await });
+        let services = Arc::clone(&self.services);
+        tokio::spawn(async move {
+            let write = |job, step| services.sql.write_for_job(job, step);
+            services.sql.jobs().run_every_user(write).await;
+        });
         tokio::spawn(files.clone().keep_chunks());
         tokio::spawn(files.clone().remove_unused());
     }

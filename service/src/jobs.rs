@@ -10,6 +10,7 @@
 //! [`expiry`] removes the rows of tables with a TTL.
 
 mod cron;
+mod every_user;
 mod expiry;
 mod schedules;
 mod upkeep;
@@ -26,6 +27,7 @@ use types::job::{Job, JobRequest, JobState, JobWork};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
+use wire::results::ResultSet;
 
 use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
 
@@ -57,6 +59,8 @@ pub struct JobService {
     planner: Arc<Planner>,
     /// Wakes [`JobService::run`] when a job was started on this node.
     started: Arc<Notify>,
+    /// The same for [`JobService::run_every_user`].
+    started_every_user: Arc<Notify>,
 }
 
 impl JobService {
@@ -67,15 +71,24 @@ impl JobService {
             catalog,
             planner,
             started: Arc::default(),
+            started_every_user: Arc::default(),
         }
     }
 
     /// Runs the steps of all jobs for as long as the node runs. Does nothing on a follower.
     pub async fn run(self) {
+        self.while_leading(&self.started, || self.work()).await;
+    }
+
+    /// Does `work` on the leader after each wake-up, and at intervals.
+    async fn while_leading<F>(&self, woken: &Notify, work: impl Fn() -> F)
+    where
+        F: Future<Output = Result<(), CallFailure>>,
+    {
         let mut leadership = self.consensus.leadership_watch();
         loop {
             if leadership.borrow_and_update().is_leader {
-                match self.work().await {
+                match work().await {
                     Ok(()) | Err(CallFailure::NotLeader) => {}
                     Err(failure) => {
                         tracing::warn!(?failure, "background job step failed; retrying");
@@ -85,7 +98,7 @@ impl JobService {
             let look = tokio::time::sleep(Duration::from_millis(JOB_LOOK_INTERVAL_MS));
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
-                () = self.started.notified() => {}
+                () = woken.notified() => {}
                 () = look => {}
             }
         }
@@ -228,10 +241,11 @@ impl JobService {
     /// Wakes the leader's loop, because a job was started.
     pub fn wake(&self) {
         self.started.notify_one();
+        self.started_every_user.notify_one();
     }
 
     /// Returns the job that an earlier attempt of the same request started, if it runs in this
-    /// state. The idempotency key identifies the request.
+    /// state or has a [`partial_failure`]. The idempotency key identifies the request.
     pub fn of_request(
         &self,
         view: &View,
@@ -242,9 +256,12 @@ impl JobService {
             (&request.key, request.ordinal) == (&once.key, once.ordinal)
                 && request.request_hash == once.request_hash
         };
-        let mut running = self.running(view)?.into_iter();
-        let found = running
-            .find(|job| job.started_by == actor && job.request.as_ref().is_some_and(is_same));
+        let all = self.consensus.stored(self.catalog.all_jobs(&*view.state))?;
+        let found = all.iter().map(|found| &found.record).find(|job| {
+            job.started_by == actor
+                && job.request.as_ref().is_some_and(is_same)
+                && (job.is_running() || partial_failure(job).is_some())
+        });
         Ok(found.map(|job| job.id))
     }
 
@@ -296,6 +313,25 @@ impl JobService {
     }
 }
 
+/// Returns the result of a write that a job has executed, see [`sql::job_answer`].
+pub(crate) fn result(job: &Job) -> Result<Option<ResultSet>> {
+    let Some((answer, tag)) = sql::job_answer(job) else {
+        return Ok(None);
+    };
+    let mut result = render::result(&answer, tag, &job.started_by, RESULT_MAX_BYTES)?;
+    if let JobWork::EveryUser(work) = &job.work {
+        result.copies.clone_from(&work.copies);
+    }
+    Ok(Some(result))
+}
+
+/// Returns the error of a job that has committed some owners. A retry of its request must not run
+/// the statement for them again.
+pub(crate) fn partial_failure(job: &Job) -> Option<Error> {
+    let is_partial = matches!(&job.work, JobWork::EveryUser(work) if work.owners_done > 0);
+    job.state.error().filter(|_| is_partial)
+}
+
 /// Returns the idempotency record of the request that started the job. Only the entry with which
 /// the job succeeds stores it.
 fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
@@ -303,13 +339,8 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
     let Some(request) = request.filter(|_| job.state == JobState::Done) else {
         return Ok(None);
     };
-    let answer = match sql::job_answer(job) {
-        Some((answer, tag)) => render::stored(&[render::result(
-            &answer,
-            tag,
-            &job.started_by,
-            RESULT_MAX_BYTES,
-        )?]),
+    let answer = match result(job)? {
+        Some(result) => render::stored(&[result]),
         None => request.answer.clone(),
     };
     Ok(Some(Idempotency {
@@ -327,6 +358,7 @@ fn still_running(job: &Job) -> Error {
         | JobWork::CheckNotNull
         | JobWork::CheckConstraint
         | JobWork::Purge { .. }
+        | JobWork::EveryUser(_)
         | JobWork::Backfill => "continues in the background",
         JobWork::Rewrite(_) | JobWork::Load { .. } => "is being cancelled",
     };

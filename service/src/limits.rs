@@ -107,6 +107,11 @@ pub const TRANSACTION_MEMORY_MAX_BYTES: usize = 4 * MIB;
 /// Time for which the leader runs the steps of one background job before it continues with the next
 /// job.
 pub const JOB_TURN_MS: u64 = 200;
+/// Maximum number of owners that commit in one step of EXECUTE AS EVERY USER. There are fewer after
+/// a step that fails, or takes longer than [`JOB_TURN_MS`].
+pub const JOB_STEP_OWNERS_MAX: usize = 256;
+/// Maximum number of entries in the field `copies` of a request. Beyond: 400 `INVALID_INPUT`.
+pub const REQUEST_COPIES_MAX: usize = 1_000;
 /// The stored files of a user, with deleted ones that are not removed yet, may take this many times
 /// `user_max_bytes`. An upload beyond it: 400 `VALUE_TOO_LARGE`.
 pub const USER_FILES_FACTOR: u64 = 2;

@@ -17,15 +17,15 @@ pub use plan::{
     Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
     DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, Load, LoadedRows, Mark,
     NextExpiry, Plan, Planner, ReadAhead, ShownJobs, Spill, SpillSpace, StepInput, Transaction,
-    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query,
-    session_defaults, steps_min,
+    after_rollback, attach_request, default_isolation, every_user_params, job_answer, overlay,
+    runs_query, session_defaults, skip_owner, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};
 pub use sql_catalog::failure::{Failure, Result};
 pub use sql_catalog::locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 pub use sql_catalog::permissions::Permissions;
-pub use sql_catalog::rounds::{Round, Rounds};
+pub use sql_catalog::rounds::{OwnersStep, Round, Rounds};
 pub use sql_catalog::sequences::SequenceSession;
 pub use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
 pub use sql_catalog::uploads::Uploads;

@@ -38,6 +38,13 @@ pub const PLAN_MAX_BYTES: usize = 64 * MIB;
 pub const ROUND_ROWS: usize = 4_096;
 /// Size of the stored rows after which a round of a large UPDATE or DELETE ends.
 pub const ROUND_BYTES: usize = 4 * MIB;
+/// Maximum number of owners in one round of EXECUTE AS EVERY USER.
+pub const ROUND_OWNERS: usize = 1_000;
+/// Maximum size of the text and the parameters of EXECUTE AS EVERY USER outside of a transaction.
+/// Each step of its job stores them again. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const EVERY_USER_MAX_BYTES: usize = 64 * KIB;
+/// Number of owners for whom that job can fail. It then leaves out the remaining ones.
+pub const EVERY_USER_FAILURES_MAX: usize = 100;
 /// Maximum stored size of a table for which the statement itself builds an index or checks a
 /// constraint. Beyond: a background job does it.
 pub const ROWS_AT_ONCE_MAX_BYTES: usize = MIB / 2;

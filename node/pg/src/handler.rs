@@ -303,6 +303,7 @@ where
         }
         match session.run_sent(&sent, Vec::new()).await? {
             Outcome::Rows(result, tag) => {
+                notify(client, &result.notices).await?;
                 let held = result.held();
                 let format = result.format();
                 let rows = result.encoded(tag, &format, None)?;
@@ -483,7 +484,10 @@ impl ExtendedQueryHandler for Handler {
                 return copy::start(client, &session, copy.clone(), true).await;
             }
             match prepared.run(&session, &sent, &portal).await? {
-                Outcome::Rows(result, tag) => *state = ready(&portal, result, tag)?,
+                Outcome::Rows(result, tag) => {
+                    notify(client, &result.notices).await?;
+                    *state = ready(&portal, result, tag)?;
+                }
                 Outcome::Done(tag) => return send_execution_response(client, tag).await,
                 Outcome::Noticed(notices, tag) => {
                     notify(client, &notices).await?;

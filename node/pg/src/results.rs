@@ -33,7 +33,8 @@ pub struct ResultRows {
     message: Option<String>,
     /// The tag. Members with an apply version below 11 send none.
     tag: Option<String>,
-    notices: Vec<String>,
+    /// What the statement has skipped or ignored.
+    pub notices: Vec<String>,
     /// True for rows of a BINARY cursor.
     pub is_binary: bool,
     /// The time zone in which the client sees times.

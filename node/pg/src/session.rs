@@ -662,6 +662,9 @@ impl Session {
             params,
             ..BoundStatement::default()
         };
+        if sent.parsed.iter().any(sql::Statement::may_define) {
+            statement.copies.clone_from(&state.copies);
+        }
         if statement
             .params
             .iter()
@@ -707,6 +710,7 @@ impl Session {
             let message = "the statement has no result";
             Error::new(ErrorCode::InternalError, message)
         })?;
+        types::copies::remember(&mut state.copies, &result.copies);
         ResultRows::try_from(result)
     }
 

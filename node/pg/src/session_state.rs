@@ -13,6 +13,7 @@ use sql::parse::SetConfigColumn;
 use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, switch, timeout_ms};
 use sql::statement::{Discarded, Isolation, SessionStatement, TransactionModes};
 use sql::{ResultColumn, Rows, TimeZone};
+use types::copies::Copied;
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
 use types::trace::TraceParent;
@@ -62,6 +63,8 @@ pub struct SessionState {
     pub tables: ClientTables,
     /// The numbers that the client has taken from sequences, for `currval` and `lastval`.
     pub numbers: Vec<TakenNumber>,
+    /// What the client's committed statements have copied out of USER tables.
+    pub copies: Vec<Copied>,
     /// The last log index that the client has seen. Later statements see at least this state.
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
@@ -179,6 +182,7 @@ impl SessionState {
             locks: ClientLocks::default(),
             tables: ClientTables::default(),
             numbers: Vec::new(),
+            copies: Vec::new(),
             seen,
             continues_statement: false,
             was_told_jsonb: false,
@@ -654,6 +658,7 @@ impl SessionState {
                 self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
+                self.copies.clear();
                 self.named.remove(None);
                 return Ok(Outcome::Deallocated(None, tag));
             }

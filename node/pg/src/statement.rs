@@ -217,7 +217,8 @@ impl<'a> Sent<'a> {
     pub fn deadline_ms(&self) -> u64 {
         let is_long = self.statement().runs_any(|statement| {
             let words = ["ALTER", "CREATE", "DELETE", "LOCK", "REINDEX", "UPDATE"];
-            words.iter().any(|word| statement.kind().starts_with(word))
+            matches!(statement, Statement::EveryUser(_))
+                || words.iter().any(|word| statement.kind().starts_with(word))
         });
         match is_long || self.locks_session(|action| action == AdvisoryAction::Lock) {
             true => DEADLINE_MAX_MS,

@@ -10,8 +10,8 @@ use prost::Message;
 use raft::apply::{all_hold, apply_entry, check_form};
 use sql::statement::{Consume, Isolation};
 use sql::{
-    Answer, Catalog, Entropy, Failure, Found, Inject, PasswordHasher, Planner, QueryEngine,
-    SequenceSession, Session, Statement, Transaction, Uploads,
+    Answer, Catalog, Entropy, Failure, Found, Inject, OwnersStep, PasswordHasher, Planner,
+    QueryEngine, SequenceSession, Session, Statement, Transaction, Uploads,
 };
 use storage::keys::{Kind, meta, topics as topic_keys};
 use storage::memory::MemoryEngine;
@@ -23,6 +23,7 @@ use types::command::{
 };
 use types::file::{FileId, FileRecord};
 use types::ids::{JobId, LeaseTimeMs, LogIndex, WallTimeUs};
+use types::job::{Job, JobWork};
 use types::outcome::{CommandResult, Outcome, Rejection};
 use types::schema::{Namespace, Role, ScramVerifier, Topic};
 use types::state_time::StateTime;
@@ -206,9 +207,9 @@ impl Database {
                     })
                 }
                 [Statement::Begin(_), inner @ .., Statement::Commit] => {
-                    self.plan_sql(&case.user, inner, true)
+                    self.plan_sql(&case.user, inner, true, None)
                 }
-                statements => self.plan_sql(&case.user, statements, false),
+                statements => self.plan_sql(&case.user, statements, false, None),
             },
             Action::Step(step) => step.plan(self).map(|envelope| Planned {
                 envelope: envelope.unwrap_or_default(),
@@ -276,7 +277,33 @@ impl Database {
         Ok(self.plan(case)?.is_ok_and(is_same))
     }
 
-    fn plan_sql(&self, user: &str, all: &[Statement], is_open: bool) -> sql::Result<Planned> {
+    /// Plans the step of EXECUTE AS EVERY USER for its next owner, unless it waits for another job.
+    pub fn plan_for_owner(&self, found: &Found<Job>, owner: &str) -> sql::Result<Option<Envelope>> {
+        let job = &found.record;
+        let JobWork::EveryUser(work) = &job.work else {
+            panic!("only this job has owners");
+        };
+        let step = OwnersStep {
+            job: job.id,
+            owners: 1,
+        };
+        let statements = sql::parse::parse(&work.text)?;
+        match self.plan_sql(&job.started_by, &statements, false, Some(step)) {
+            Ok(planned) => Ok((!planned.continues).then_some(planned.envelope)),
+            Err(Failure::Refused(error)) if error.code != ErrorCode::InternalError => Ok(Some(
+                of_plan(sql::skip_owner(found, owner, error, self.now())?),
+            )),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    fn plan_sql(
+        &self,
+        user: &str,
+        all: &[Statement],
+        is_open: bool,
+        step: Option<OwnersStep>,
+    ) -> sql::Result<Planned> {
         let account = self.catalog().user(&*self.state(), user)?;
         let Some(role) = account
             .map(|found| found.record.role)
@@ -291,6 +318,7 @@ impl Database {
             namespace: Some("s"),
             sequences: Some(&sequences),
             uploads: Some(&uploads),
+            step,
             ..Session::new(user, role, self.now())
         };
         let mut transaction = match is_open || matches!(all, [Statement::Do(_)]) {
@@ -298,12 +326,17 @@ impl Database {
             false => Transaction::new(self.state()),
         };
         let (mut state, mut ordinal, mut planned) = (transaction.state(), 0, Planned::default());
+        let mut copies = Vec::new();
         for statement in all {
+            let session = Session {
+                copies: &copies,
+                ..session
+            };
             let plan = self
                 .planner
                 .plan(Arc::clone(&state), statement, &session, &[], is_open);
             let plan = block_on(plan)?;
-            if plan.job.is_some() && !plan.writes {
+            if plan.waits() {
                 return Ok(Planned {
                     job: plan.job,
                     continues: true,
@@ -311,6 +344,7 @@ impl Database {
                 });
             }
             planned.answer += &format!("{:?}", plan.answer);
+            types::copies::remember(&mut copies, &plan.copies);
             planned.job = planned.job.or(plan.job);
             planned.continues |= plan.continues;
             let mut after = Batch::new(state);

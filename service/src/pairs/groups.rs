@@ -48,7 +48,7 @@ macro_rules! groups {
 groups! {
     statements {
         Rows: Insert, Update, Delete, Merge, With, ExecuteAs, LockTable, SetConstraints;
-        AllRows: Truncate;
+        AllRows: Truncate, EveryUser;
         Namespaces: CreateNamespace, DropNamespace;
         Tables: CreateTable, CreateTableAs, DropTables;
         Columns: AlterTable, Comment, Do;

@@ -74,6 +74,12 @@ impl Step {
 }
 
 pub fn job_step(database: &Database, job: JobId) -> sql::Result<Option<Envelope>> {
+    if let Some(found) = database.catalog().job(&*database.state(), job)?
+        && let Some(owner) =
+            (database.planner()).next_owner_of(&*database.state(), &found.record)?
+    {
+        return database.plan_for_owner(&found, &owner);
+    }
     let input = StepInput {
         index: database.index(),
         now: database.now(),

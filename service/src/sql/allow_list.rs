@@ -30,7 +30,7 @@ pub struct AllowList {
     unlisted: Mutex<VecDeque<UnlistedStatement>>,
 }
 
-/// What the list knows about a request.
+/// The point in its life at which a request is checked against the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Only the text. It is checked again before it runs, so nothing is collected.

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use sql::Statement;
 use sql::statement::{Class, Control};
+use types::copies::remember;
 use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
 use wire::sql::{SqlResponse, Status};
@@ -101,6 +102,7 @@ impl<'a> StatementBatch<'a> {
             if self.cx.statements.len() > 1 || self.next.is_some() {
                 self.cx.room = self.cx.room.saturating_sub(json_bytes(&result.set));
             }
+            remember(&mut self.cx.state.copies, &result.set.copies);
             self.results.push(result);
         }
     }

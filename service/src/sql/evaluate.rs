@@ -164,12 +164,13 @@ impl Evaluation<'_> {
             }
             _ => session.user.name.as_str(),
         };
-        let result = render::result(
+        let mut result = render::result(
             &plan.answer,
             plan.answer.tag(statement),
             acting_as,
             self.room,
         )?;
+        result.copies = std::mem::take(&mut plan.copies);
         // Keep the arguments of functions for advisory locks, which are called later.
         if !matches!(statement, Statement::AdvisoryLocks(_)) {
             plan.answer = Answer::done("");

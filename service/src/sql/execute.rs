@@ -64,6 +64,7 @@ impl Handler for Sql {
             namespace: request.namespace.clone().filter(|_| !is_elsewhere),
             applicant: Some(applicant),
             uploads: service.uploads(context.call)?.map(Arc::new),
+            copies: request.copies.clone(),
             ..RequestState::default()
         };
         state.sequences.remember(&context.call.session.numbers);
@@ -218,7 +219,7 @@ impl SqlService {
     ///
     /// # Errors
     /// [`CallFailure::NotLeader`] if only the leader can run them. Nothing has been committed then.
-    async fn execute(
+    pub(super) async fn execute(
         &self,
         state: RequestState,
         request: &Arc<BoundStatement>,
@@ -293,10 +294,10 @@ fn only_of_sessions(statement: &Statement) -> Option<String> {
         Statement::Session(statement) => {
             let kind = match statement.kind() {
                 "SHOW" => "SHOW, except for SHOW NAMESPACES, TABLES, JOBS, STEPS and CANCELLED,",
-                "EXECUTE" => "EXECUTE, except for EXECUTE AS USER,",
+                "EXECUTE" => "EXECUTE, except for EXECUTE AS USER and AS EVERY USER,",
                 kind => kind,
             };
-            format!("{kind} is only supported over PostgreSQL's protocol")
+            format!("{kind} is only supported over PostgreSQL's protocol, as in psql")
         }
         _ => return None,
     })

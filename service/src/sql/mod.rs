@@ -25,6 +25,7 @@ mod evaluate;
 mod execute;
 mod hold_temporary;
 mod inspect;
+mod job_writes;
 mod json_arrays;
 mod listed;
 mod lock_outs;

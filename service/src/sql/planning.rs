@@ -10,12 +10,14 @@ use std::sync::Arc;
 
 use sql::names::QualifiedName;
 use sql::{
-    Catalog, CheckedReferences, DeferredReference, Description, Found, Load, Param, Plan, Planner,
-    Rounds, RowLocks, RowStream, SequenceSession, Session, Statement, TimeZone, Uploads,
+    Catalog, CheckedReferences, DeferredReference, Description, Found, Load, OwnersStep, Param,
+    Plan, Planner, Rounds, RowLocks, RowStream, SequenceSession, Session, Statement, TimeZone,
+    Uploads,
 };
 use storage::{Read, Snapshot};
 use types::Result;
 use types::command::Command;
+use types::copies::Copied;
 use types::file::{FileId, FileRecord};
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, Role, User};
@@ -44,6 +46,10 @@ pub struct RequestState {
     pub uploads: Option<Arc<Uploads>>,
     /// The statements that the allow list must admit. `None` if the client has sent no SQL.
     pub applicant: Option<Arc<Applicant>>,
+    /// What the client's statements have copied, as far as they are committed.
+    pub copies: Vec<Copied>,
+    /// Set if the request is a step of a background job.
+    pub step: Option<OwnersStep>,
 }
 
 /// Gives the statements of clients access to the planner. Clones are cheap.
@@ -141,6 +147,8 @@ impl Planning {
                 true => Rounds::OnFullDisks,
                 false => Rounds::Possible,
             },
+            copies: request.copies.clone(),
+            step: request.step,
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
             traceparent: call.traceparent.clone(),
@@ -169,6 +177,9 @@ pub struct StatementSession {
     pub locking: Option<Arc<RowLocks>>,
     /// The round to plan, if the statement runs in rounds.
     pub rounds: Rounds,
+    /// See [`Session::copies`].
+    pub copies: Vec<Copied>,
+    step: Option<OwnersStep>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     planner: Arc<Planner>,
@@ -203,7 +214,10 @@ impl StatementSession {
                 Statement::ExecuteAs(execute) => &execute.statement,
                 statement => statement,
             };
-            let has_rounds = matches!(inner, Statement::Update(_) | Statement::Delete(_));
+            let has_rounds = matches!(
+                inner,
+                Statement::Update(_) | Statement::Delete(_) | Statement::EveryUser(_)
+            );
             session.rounds = (has_rounds && self.locking.is_none()).then_some(&self.rounds);
             return planner
                 .plan(state, statement, &session, params, in_transaction)
@@ -364,6 +378,7 @@ impl StatementSession {
             effective_user: &self.user.name,
             is_acting: false,
             ignores_policies: false,
+            is_for_all: false,
             claims: self.claims.as_ref().map(ProviderClaims::as_str),
             namespace: None,
             search_path: &self.search_path,
@@ -376,6 +391,8 @@ impl StatementSession {
             settings: Some(&self.settings),
             locking: self.locking.as_ref(),
             rounds: None,
+            step: self.step,
+            copies: &self.copies,
             types: None,
             temporary: self.temporary.as_ref(),
         };

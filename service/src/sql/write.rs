@@ -20,6 +20,7 @@ use sql::statement::Isolation;
 use sql::{RowLock, Spill, Statement};
 use storage::Snapshot;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation};
+use types::copies::remember;
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
 use types::{Error, ErrorCode, Feature, Result};
@@ -451,7 +452,10 @@ impl<'c, 'a> Committer<'c, 'a> {
             .commit_alone(expectations, numbers, term)
             .await
             .map_err(at_first)?;
-        let result = |set| StatementResult::new(set, view.index);
+        let result = |set| {
+            let copies = Vec::new();
+            StatementResult::new(ResultSet { copies, ..set }, view.index)
+        };
         Ok(planned.results.into_iter().map(result).collect())
     }
 
@@ -561,6 +565,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             }
             let Evaluated { plan, result } = evaluated;
             room = room.saturating_sub(json_bytes(&result));
+            remember(&mut session.copies, &result.copies);
             planned.results.push(result);
             if let Some(locking) = session.locking.take() {
                 planned.locked.extend(locking.take());

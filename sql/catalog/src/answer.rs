@@ -55,7 +55,8 @@ impl Answer {
 
     /// Returns the tag of this result of a statement.
     pub fn tag(&self, statement: &Statement) -> &'static str {
-        let is_skipped = matches!(self, Answer::Done { notices, .. } if !notices.is_empty());
+        let is_skipped =
+            matches!(self, Answer::Done { message, notices, .. } if notices.contains(message));
         match statement {
             Statement::CreateTableAs(_) if is_skipped => "CREATE TABLE AS",
             _ => statement.tag(),

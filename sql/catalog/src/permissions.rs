@@ -56,7 +56,7 @@ impl<'a> Permissions<'a> {
     pub fn new(read: &'a dyn Read, catalog: &'a Catalog, session: &Session<'a>) -> Permissions<'a> {
         let is_acting = session.is_acting || session.effective_user != session.user;
         Permissions {
-            target: is_acting.then_some(session.effective_user),
+            target: (is_acting && !session.is_for_all).then_some(session.effective_user),
             ignores_policies: session.ignores_policies,
             temporary: session.temporary_namespace(),
             ..Permissions::of_user(read, catalog, session.user, session.role)

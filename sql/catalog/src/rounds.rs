@@ -1,9 +1,12 @@
-//! The progress of an UPDATE or DELETE that is too large for one plan, and so runs in rounds.
+//! The progress of a statement that is too large for one plan, and so runs in rounds.
 
 use std::fmt;
 use std::sync::Arc;
 
 use storage::Snapshot;
+use types::ids::JobId;
+
+use crate::answer::Answer;
 
 /// A part of a statement. Each round changes the next rows, in the order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +22,41 @@ pub struct Round {
     pub changed: u64,
     /// The pass to which the round belongs. It decides what the round does with its rows.
     pub pass: Pass,
+    /// The place of EXECUTE AS EVERY USER among the owners.
+    pub owners: Option<Progress>,
+}
+
+/// The progress of EXECUTE AS EVERY USER.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The last owner that is done, or empty.
+    pub after: String,
+    /// Number of owners that are done.
+    pub done: u64,
+    /// Number of their rows that have changed.
+    pub changed: u64,
+    /// The owner whose statement needs rounds of its own, which the other fields of the [`Round`]
+    /// describe. If there is none, a round takes several owners.
+    pub large: Option<String>,
+}
+
+impl Progress {
+    /// Counts an owner whose statement has had this result.
+    pub fn add(&mut self, owner: String, answer: &Answer) {
+        if let Answer::Done { row_count, .. } = answer {
+            self.changed += row_count;
+        }
+        (self.after, self.done) = (owner, self.done + 1);
+    }
+}
+
+/// A step of the background job of EXECUTE AS EVERY USER.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnersStep {
+    /// The job.
+    pub job: JobId,
+    /// Maximum number of owners that commit in the step.
+    pub owners: usize,
 }
 
 /// A sequence of rounds over the rows of a statement.

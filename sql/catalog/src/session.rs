@@ -6,12 +6,13 @@ use std::sync::Arc;
 use sql_syntax::names::QualifiedName;
 pub use sql_syntax::param::Param;
 use types::Result;
+use types::copies::Copied;
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, Role, ScramVerifier, Table};
 
 use crate::catalog::Found;
 use crate::locks::RowLocks;
-use crate::rounds::Rounds;
+use crate::rounds::{OwnersStep, Rounds};
 use crate::sequences::SequenceSession;
 use crate::temporary;
 use crate::uploads::Uploads;
@@ -34,6 +35,8 @@ pub struct Session<'a> {
     pub is_acting: bool,
     /// True in EXECUTE AS USER … WITHOUT POLICIES.
     pub ignores_policies: bool,
+    /// True in EXECUTE AS EVERY USER, where only the rights of `user` count.
+    pub is_for_all: bool,
     /// The verified claims of an identity provider's token, as JSON. `None` for other logins.
     pub claims: Option<&'a str>,
     /// The namespace for the unqualified names of new objects. Existing ones are looked up there
@@ -63,6 +66,10 @@ pub struct Session<'a> {
     pub locking: Option<&'a Arc<RowLocks>>,
     /// `None` if the statement cannot run in rounds.
     pub rounds: Option<&'a Rounds>,
+    /// Set if a background job runs the statement, which is then EXECUTE AS EVERY USER.
+    pub step: Option<OwnersStep>,
+    /// What the earlier statements of the session have copied.
+    pub copies: &'a [Copied],
     /// The enum types that expressions can use. The planner sets this field.
     pub types: Option<&'a UserTypes>,
     /// The namespace with the temporary tables of the client's session, as it is in the latest
@@ -79,6 +86,7 @@ impl<'a> Session<'a> {
             effective_user: user,
             is_acting: false,
             ignores_policies: false,
+            is_for_all: false,
             claims: None,
             namespace: None,
             search_path: &[],
@@ -91,6 +99,8 @@ impl<'a> Session<'a> {
             settings: None,
             locking: None,
             rounds: None,
+            step: None,
+            copies: &[],
             types: None,
             temporary: None,
         }

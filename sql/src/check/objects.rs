@@ -144,6 +144,15 @@ pub(super) fn job(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     if let JobWork::Purge { user } = &job.work {
         let is_marked = storage::purges::is_unfinished(state.read, user)?;
         ensure!(is_marked, "user {user:?} is not marked as being purged");
+    } else if let JobWork::EveryUser(work) = &job.work {
+        // The job ends by itself if one of its tables is dropped.
+        for table in &work.tables {
+            state.assigned(keys::COUNTER_TABLE, *table)?;
+        }
+        ensure!(
+            work.failure.is_some() != work.failed.is_empty(),
+            "the job's failure does not match its failed owners"
+        );
     } else {
         let table = state.table(job.table_id)?;
         let is_known = table.jobs().any(|id| id == job.id);

@@ -27,6 +27,7 @@ use types::schema::{Column, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
+use super::accounts::every_user;
 use super::accounts::execute_as::highest_param;
 use super::context::{Context, Planner, may_act_as};
 use super::writes::with::{self, Step};
@@ -114,6 +115,13 @@ impl Planner {
             params: &[],
             in_transaction: false,
         };
+        if let Statement::EveryUser(every) = statement {
+            context.require(types::schema::Role::Dba, statement.kind())?;
+            let inner = self.describe(context.read, &every.statement, session, given);
+            let mut described = Box::pin(inner).await?;
+            described.columns.iter_mut().for_each(every_user::add_owner);
+            return Ok(described);
+        }
         let mut found = Params {
             types: given.iter().map(|of| of.data_type).collect(),
             declared: given.iter().map(|of| of.declared.clone()).collect(),

@@ -11,9 +11,11 @@ use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::{Failure, Result};
+use sql_catalog::session::Session;
 use sql_catalog::work;
 use sql_syntax::statement::{DoBlock, DoHandler, DoRaise, DoStep, DoTargets, OTHERS, Statement};
 use sqlparser::ast::Expr;
+use types::copies::{Copied, remember};
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
@@ -28,8 +30,10 @@ use super::rows::relayed;
 #[derive(Clone)]
 struct Progress {
     variables: Variables,
-    /// The messages of RAISE.
+    /// The messages of RAISE, and the notices of writes.
     notices: Vec<String>,
+    /// What the statements have copied.
+    copies: Vec<Copied>,
     /// The error that the innermost EXCEPTION is handling.
     caught: Option<Error>,
     has_returned: bool,
@@ -39,13 +43,18 @@ pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan>
     let mut progress = Progress {
         variables: Variables::new(),
         notices: Vec::new(),
+        copies: Vec::new(),
         caught: None,
         has_returned: false,
     };
     let plan = run_block(context, block, &mut progress).await?;
     let notices = progress.notices.into_iter();
     let answer = notices.fold(Answer::done("Block executed"), Answer::with_notice);
-    Ok(Plan { answer, ..plan })
+    Ok(Plan {
+        answer,
+        copies: progress.copies,
+        ..plan
+    })
 }
 
 fn nothing() -> Plan {
@@ -298,7 +307,12 @@ async fn execute(
         let answer = Box::pin(planner.read(read, statement, session, params)).await?;
         return Ok(Plan::nothing(answer));
     }
-    let plan = planner.plan(read, statement, session, params, context.in_transaction);
+    let copies = [session.copies, &progress.copies].concat();
+    let session = Session {
+        copies: &copies,
+        ..*session
+    };
+    let plan = planner.plan(read, statement, &session, params, context.in_transaction);
     let plan = Box::pin(plan).await?;
     relayed::refuse(context, &plan, "INSERT in DO")?;
     Ok(plan)
@@ -310,14 +324,17 @@ async fn run_statement(
     progress: &mut Progress,
 ) -> Result<Plan> {
     let plan = execute(context, statement, progress).await?;
-    match plan.answer {
+    remember(&mut progress.copies, &plan.copies);
+    match &plan.answer {
         Answer::Done {
             returning: None,
             row_count,
+            notices,
             ..
         } => {
             if matches!(statement.kind(), "INSERT" | "UPDATE" | "DELETE" | "MERGE") {
-                progress.variables.set_found(row_count > 0);
+                progress.variables.set_found(*row_count > 0);
+                progress.notices.extend_from_slice(notices);
             }
             Ok(plan)
         }
@@ -332,9 +349,10 @@ async fn run_into(
     progress: &mut Progress,
 ) -> Result<Plan> {
     let mut plan = execute(context, statement, progress).await?;
-    if plan.job.is_some() && !plan.writes {
+    if plan.waits() {
         return Ok(plan);
     }
+    remember(&mut progress.copies, &plan.copies);
     let Some((row, count)) = first_row(&mut plan) else {
         return Err(invalid("INTO used with a command that cannot return data").into());
     };

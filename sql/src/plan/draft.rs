@@ -14,6 +14,7 @@ use types::command::{
     Audit, AuditSection, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation,
     JobStep, RequireVersion, Write,
 };
+use types::copies::Copied;
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
 use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
@@ -56,6 +57,8 @@ pub struct Plan {
     pub locked_tables: Vec<TableId>,
     /// The round that must be planned after this plan, which then has no `answer`.
     pub next_round: Option<Box<Round>>,
+    /// What the statement copies, see [`Session::copies`].
+    pub copies: Vec<Copied>,
 }
 
 impl Plan {
@@ -82,7 +85,13 @@ impl Plan {
             check_times: None,
             locked_tables: Vec::new(),
             next_round: None,
+            copies: Vec::new(),
         }
+    }
+
+    /// Returns true if the statement has not run, and must be planned again after a job.
+    pub fn waits(&self) -> bool {
+        self.job.is_some() && !self.writes
     }
 
     /// Returns true if the plan inserts into a table in memory.

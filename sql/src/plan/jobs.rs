@@ -10,6 +10,7 @@
 //! Dropping the index, the column or the table also deletes the job's record. Steps expect that
 //! record to be unchanged, so no step of a dropped job is applied.
 
+pub(super) mod every_user;
 pub(super) mod expiry;
 mod index_steps;
 pub(super) mod job_steps;
@@ -22,13 +23,15 @@ mod zones;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
+use sql_catalog::session::Param;
 use sql_catalog::unexpected::Reason;
 use storage::keys::catalog as keys;
 use types::command::{BuiltEntry, Command, CommandKind, Idempotency};
-use types::ids::{JobId, TableId, WallTimeUs};
+use types::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use types::job::{Job, JobRequest, JobState, JobWork};
 use types::schema::Table;
-use types::{Error, ErrorCode, SqlState};
+use types::value::Value;
+use types::{Error, ErrorCode, SqlState, row};
 
 use super::context::Context;
 use super::draft::{Draft, Plan, json};
@@ -174,20 +177,11 @@ pub fn attach_request(
     Ok(true)
 }
 
-/// Returns the result of an UPDATE or DELETE that a job has executed, with the number of changed
-/// rows. Returns `None` for other jobs, because the results of their statements do not depend on
-/// the job.
-pub fn job_answer(job: &Job) -> Option<(Answer, &'static str)> {
-    let JobWork::Rewrite(rewrite) = &job.work else {
-        return None;
-    };
-    if rewrite.changes_definition() {
-        return None;
-    }
-    let (done, tag) = match rewrite.set {
-        Some(_) => ("Updated", "UPDATE"),
-        None => ("Deleted", "DELETE"),
-    };
-    let message = format!("{done} {} row(s)", rewrite.rows_changed);
-    Some((Answer::changed(message, rewrite.rows_changed, None), tag))
+/// Returns the parameters in the record of a job.
+fn params(encoded: &[u8]) -> types::Result<Vec<Param>> {
+    let fields: Vec<(ColumnId, Value)> = row::decode(encoded).map_err(|damaged| {
+        let message = format!("cannot decode the parameters of a background job: {damaged}");
+        Error::new(ErrorCode::InternalError, message)
+    })?;
+    Ok(fields.into_iter().map(|(_, value)| value.into()).collect())
 }

@@ -12,13 +12,16 @@
 mod accounts;
 mod allow_list;
 mod context;
+mod copies;
 mod describe;
 mod do_block;
 mod draft;
 mod expected;
 mod explain;
 mod jobs;
+mod mentions;
 mod messages;
+mod owners;
 mod prepared;
 mod rows;
 mod schema;
@@ -43,18 +46,20 @@ use sql_syntax::statement::Statement;
 use sql_syntax::visitors::has_subquery;
 use storage::{Read, Snapshot};
 use types::command::Command;
+use types::schema::Role;
 use types::{Error, ErrorCode};
 
 pub use self::accounts::current_grants::CurrentGrants;
-use self::accounts::{default_privileges, execute_as, grants, users};
+use self::accounts::{default_privileges, every_user, execute_as, grants, users};
 pub use self::context::Planner;
 use self::context::{Context, may_act_as};
 pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
 use self::expected::Lookups;
+pub use self::jobs::attach_request;
+pub use self::jobs::every_user::{every_user_params, skip_owner};
 pub use self::jobs::expiry::{ExpirySearch, NextExpiry};
-pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput};
-pub use self::jobs::{attach_request, job_answer};
+pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput, job_answer};
 pub use self::messages::cron::Firing;
 pub use self::messages::due_messages::{DueMessages, DueSearch};
 pub use self::messages::shown_jobs::ShownJobs;
@@ -120,6 +125,7 @@ impl Planner {
         let planned = locking::plan(&context, statement).await;
         let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
+        let planned = planned.and_then(|plan| copies::follow(&context, statement, plan));
         // If the storage fails in a function such as nextval, the query returns an ordinary error.
         // So check for the original failure.
         if let Some(failure) = sequences.take_failure() {
@@ -172,6 +178,7 @@ impl Planner {
             Statement::LockTable(lock) => lock_table::plan(context, lock),
             Statement::Do(block) => do_block::plan(context, block).await,
             Statement::ExecuteAs(execute) => execute_as::plan(context, execute).await,
+            Statement::EveryUser(every) => Box::pin(every_user::plan(context, every)).await,
             Statement::CreateNamespace(create) => namespaces::create(context, create).await,
             Statement::DropNamespace(drop) => type_cascade::drop_namespace(context, drop),
             Statement::CreateTable(create) => tables::create(context, create),
@@ -273,6 +280,9 @@ impl Planner {
                 let user = execute.user(params)?;
                 may_act_as(self, read, session, &user)?;
                 Ok(Some(execute_as::audit(session, execute, &user)?))
+            }
+            Statement::EveryUser(every) if session.role >= Role::Dba && session.step.is_none() => {
+                every_user::audit(session, every)
             }
             _ => Ok(None),
         }
@@ -395,7 +405,8 @@ pub fn runs_query(statement: &Statement) -> bool {
         | Statement::CreateView(_)
         | Statement::Merge(_)
         | Statement::With(_)
-        | Statement::Do(_) => true,
+        | Statement::Do(_)
+        | Statement::EveryUser(_) => true,
         Statement::CreateNamespace(create) => create.elements.iter().any(runs_query),
         Statement::ExecuteAs(execute) => {
             matches!(*execute.statement, Statement::Select(_)) || runs_query(&execute.statement)
@@ -417,6 +428,7 @@ fn takes_params(statement: &Statement) -> bool {
             | Statement::With(_)
             | Statement::Publish(_)
             | Statement::ExecuteAs(_)
+            | Statement::EveryUser(_)
     )
 }
 

@@ -114,6 +114,11 @@ impl<'a> RowWriter<'a> {
     ) -> Result<RowWriter<'a>> {
         let (read, catalog, session) = (context.snapshot(), context.catalog(), &context.session);
         let record = Arc::clone(&table.record);
+        if session.is_for_all && !record.kind.has_owner() {
+            let name = record.qualified_name();
+            let message = format!("EXECUTE AS EVERY USER cannot write the SHARED table {name}");
+            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        }
         let mut policies = None;
         let access = RowAccess::for_caller(read, catalog, session, record, privileges, || {
             let rules = WriteRules::new(context, &table.record, privileges, usage)?;

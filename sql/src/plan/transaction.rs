@@ -9,7 +9,7 @@ pub(super) mod locking;
 mod read_set;
 mod reads;
 mod relayed;
-mod reshaped;
+pub(super) mod reshaped;
 pub(super) mod set_constraints;
 mod spill;
 

@@ -171,6 +171,8 @@ pub enum Statement {
     DefaultPrivileges(DefaultPrivileges),
     /// EXECUTE AS USER.
     ExecuteAs(ExecuteAs),
+    /// EXECUTE AS EVERY USER.
+    EveryUser(EveryUser),
     /// CREATE TOPIC.
     CreateTopic(CreateTopic),
     /// DROP TOPIC.
@@ -511,6 +513,25 @@ pub struct ExecuteAs {
     pub ignores_policies: bool,
     /// The SELECT, INSERT, UPDATE, DELETE, PUBLISH, SIGNAL or CANCEL to run.
     pub statement: Box<Statement>,
+}
+
+/// An EXECUTE AS EVERY USER statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EveryUser {
+    /// The SELECT, INSERT, UPDATE or DELETE to run. Only a SELECT returns rows.
+    pub statement: Box<Statement>,
+    /// SQL text of that statement, for a background job.
+    pub text: String,
+}
+
+impl EveryUser {
+    /// Returns true if the statement is a query.
+    pub fn is_query(&self) -> bool {
+        matches!(
+            *self.statement,
+            Statement::Select(_) | Statement::LeaderSelect(_)
+        )
+    }
 }
 
 /// A CREATE TOPIC statement.

@@ -197,4 +197,6 @@ features! {
     SeveralWaits = 13,
     /// The list of allowed statements, and `user_statements`.
     AllowList = 13,
+    /// The jobs of EXECUTE AS EVERY USER.
+    EveryUser = 13,
 }

@@ -1,7 +1,10 @@
 //! Records of background jobs. They are part of the catalog, like the records in [`crate::schema`].
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::copies::Copied;
 use crate::error::Subject;
 use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
@@ -86,6 +89,42 @@ pub enum JobWork {
         /// The user's name.
         user: String,
     },
+    /// Runs a statement for each owner of its tables. The position of the job is the name of the
+    /// last owner. The tables' records do not name the job.
+    EveryUser(Box<EveryUser>),
+}
+
+/// EXECUTE AS EVERY USER outside of a transaction, with the session in which it was sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EveryUser {
+    /// SQL text of the whole statement.
+    pub text: String,
+    /// The tag of its result: INSERT, UPDATE or DELETE.
+    pub tag: String,
+    /// Its parameters, encoded as the fields of a row.
+    pub params: Vec<u8>,
+    /// The type that the client has declared for each parameter.
+    pub param_types: Vec<Option<String>>,
+    /// The namespace for unqualified names.
+    pub namespace: Option<String>,
+    /// The session's `search_path`.
+    pub search_path: Vec<String>,
+    /// The settings that the session has changed.
+    pub settings: BTreeMap<String, String>,
+    /// The session's time zone. `None` for UTC.
+    pub time_zone: Option<String>,
+    /// The tables whose owners count.
+    pub tables: Vec<TableId>,
+    /// The columns that the statement copies.
+    pub copies: Vec<Copied>,
+    /// Number of owners that have committed.
+    pub owners_done: u64,
+    /// The owners for whom the statement has failed.
+    pub failed: Vec<String>,
+    /// The first failure, while the job runs.
+    pub failure: Option<JobState>,
+    /// True if the remaining owners are left out after a failure.
+    pub is_stopped: bool,
 }
 
 /// An UPDATE, a DELETE, or an ALTER TABLE that copies all rows, if the rows do not fit into one log
@@ -144,7 +183,8 @@ pub enum JobState {
     },
     /// The job has succeeded.
     Done,
-    /// The job has failed. Its changes were undone, except for messages that it has sent.
+    /// The job has failed. Its changes were undone, except for messages that it has sent, and for
+    /// the owners that [`JobWork::EveryUser`] has committed.
     Failed {
         /// The error code, as clients see it.
         code: String,
@@ -159,7 +199,7 @@ pub enum JobState {
         /// The objects that the error is about.
         #[serde(default)]
         subject: Box<Subject>,
-        /// True if the job may have sent messages.
+        /// True if some of these changes may exist.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         maybe_applied: bool,
     },
@@ -176,6 +216,20 @@ impl JobState {
             subject: Box::new(error.subject()),
             maybe_applied: error.maybe_applied,
         }
+    }
+
+    /// Removes the texts of a failure, which can quote a user's rows. Returns false if there is no
+    /// failure.
+    pub fn erase_texts(&mut self) -> bool {
+        let JobState::Failed {
+            message, subject, ..
+        } = self
+        else {
+            return false;
+        };
+        "PURGE has erased the text of this error".clone_into(message);
+        subject.detail = None;
+        true
     }
 
     /// Returns the error with which the job has failed.

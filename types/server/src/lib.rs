@@ -6,6 +6,7 @@
 pub mod api_key;
 pub mod cell;
 pub mod command;
+pub mod copies;
 pub mod cron;
 pub mod enum_type;
 pub mod erased;

@@ -81,6 +81,8 @@ async fn no_reader_sees_an_expired_row_or_that_of_another_owner() {
         assert_eq!(ids.collect::<Vec<_>>(), ["3"], "{write}");
     }
     assert_eq!(copy_out(&client, "COPY app.t (id) TO STDOUT").await, "3\n");
+    let of_all = root.cells("EXECUTE AS EVERY USER (SELECT id FROM app.t)");
+    assert_eq!(of_all.await, json!([["ann", 3], ["bob", 2]]));
     let mut last = open(&ann, &path("app.t", &[("last", "3")])).await;
     expect(&mut last, &["row 3", "ready"]).await;
     let mut events = open(&ann, &path("app.t", &[])).await;

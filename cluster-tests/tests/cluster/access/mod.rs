@@ -2,11 +2,13 @@
 
 mod allow_list;
 mod api_keys;
+mod every_user;
 mod execute_as;
 mod file_tickets;
 mod hidden_rows;
 pub mod identity_providers;
 mod lock_outs;
+mod partial_copies;
 mod policies;
 mod policy_cases;
 mod policy_claims;

@@ -58,7 +58,7 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 20] = [
+const PAGES: [&str; 21] = [
     "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
@@ -66,6 +66,7 @@ const PAGES: [&str; 20] = [
     "docs/permissions.md",
     "docs/policies.md",
     "docs/sql/clients.md",
+    "docs/sql/every-user.md",
     "docs/sql/functions.md",
     "docs/memory-tables.md",
     "docs/sql/queries.md",

@@ -91,6 +91,7 @@ const KEYWORDS: &[&str] = &[
     "DROP VIEW",
     "EARLIEST",
     "ENABLE ROW LEVEL SECURITY",
+    "EXECUTE AS EVERY USER",
     "EXECUTE AS USER",
     "EXISTS",
     "EXPLAIN",

@@ -2,6 +2,7 @@
 
 mod commands;
 mod complete;
+pub(super) mod copies;
 mod describe;
 mod pager;
 mod prompt;

@@ -7,14 +7,20 @@ use std::time::{Duration, Instant};
 use client::api::{SqlRequest, SqlResponse};
 use client::{Answer, Client, RequestOptions};
 use encoding_rs::Encoding;
+use types::copies::Copied;
 
 use super::commands::{Command, Expanded, HELP};
-use super::describe;
 use super::pager::{self, Screen};
 use super::split::{self, Open, Piece, Request};
+use super::{copies, describe};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Format};
-use crate::cli::text_file;
+use crate::cli::{terminal, text_file};
+
+/// The line with which `pg_dump` begins its output.
+const DUMP_TITLE: &str = "-- PostgreSQL database dump";
+const DUMP_ADVICE: &str = "This file is from pg_dump, and needs PostgreSQL's protocol for SET and \
+                           COPY. Load it with `psql -v ON_ERROR_STOP=1 -f FILE`.";
 
 /// Result of running a text.
 #[derive(Debug, PartialEq, Eq)]
@@ -52,6 +58,8 @@ pub struct Session {
     timing: bool,
     /// The last statement, for commands that repeat or edit it.
     last: String,
+    /// What the statements have copied out of USER tables. The server checks a DROP against it.
+    copies: Vec<Copied>,
 }
 
 impl Session {
@@ -67,6 +75,7 @@ impl Session {
             expanded: Expanded::Off,
             timing: false,
             last: String::new(),
+            copies: Vec::new(),
         }
     }
 
@@ -82,6 +91,9 @@ impl Session {
         let text = read_file(path, self.encoding)?;
         let done = self.run_script(text.clone()).await;
         done.map_err(|error| {
+            if text.lines().take(3).any(|line| line == DUMP_TITLE) {
+                terminal::report(DUMP_ADVICE);
+            }
             let before = &text.as_bytes()[..text.len().saturating_sub(self.rest_bytes)];
             error.in_file(
                 path,
@@ -152,7 +164,11 @@ impl Session {
 
     async fn run_request(&mut self, request: Request, how: Expanded) -> Result<(), CliError> {
         let began = Instant::now();
-        let answer = self.send(&request.text).await?;
+        let (client, namespace) = (&self.client, self.namespace.clone());
+        let options = RequestOptions::default();
+        let sent = copies::execute(client, &request.text, namespace, &options, &mut self.copies);
+        let answer = sent.await;
+        let answer = answer.map_err(|error| CliError::statement(error, &request.text))?;
         let took = began.elapsed();
         if request.uses.is_some() {
             self.namespace = request.uses;

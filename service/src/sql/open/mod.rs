@@ -30,6 +30,7 @@ use storage::{Batch, Savepoint, Snapshot};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
 use tokio::task::{JoinHandle, block_in_place};
 use types::command::Command;
+use types::copies::Copied;
 use types::ids::{LogIndex, Term, WallTimeUs};
 use types::limits::TRANSACTION_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
@@ -96,6 +97,8 @@ pub struct OpenTransaction {
     spills: Spills,
     user: String,
     savepoints: Vec<NamedSavepoint>,
+    /// What the statements have copied. The client learns that from COMMIT.
+    copies: Arc<Vec<Copied>>,
     /// Time at which the last request of the transaction ended.
     used: Instant,
     /// True until the first request, if the client was told when the transaction expires.
@@ -110,6 +113,7 @@ struct NamedSavepoint {
     /// `None` if the state has been replaced since.
     state: Option<Savepoint>,
     changes: Mark,
+    copies: Arc<Vec<Copied>>,
     locks: LockMark,
 }
 
@@ -259,6 +263,7 @@ impl OpenTransaction {
             namespace,
             state: Some(exclusive(&mut self.state)?.savepoint()),
             changes: self.changes.mark(),
+            copies: Arc::clone(&self.copies),
             locks: self.locks.mark(),
         });
         Ok(())
@@ -285,6 +290,7 @@ impl OpenTransaction {
             self.state = Arc::new(self.changes.changed_state(&mut self.next_ordinal)?);
         }
         self.locks.release_after(savepoint.locks);
+        self.copies = savepoint.copies;
         self.bytes = self.changes.encoded_len();
         self.namespace.clone_from(&savepoint.namespace);
         self.set_savepoint(name, savepoint.namespace)?;
@@ -484,6 +490,7 @@ impl OpenTransactions {
             spills: self.spills.clone(),
             user: user.to_owned(),
             savepoints: Vec::new(),
+            copies: Arc::default(),
             used: Instant::now(),
             is_unused: call.session.backend_pid == 0,
             _slot: slot,

@@ -8,7 +8,7 @@ use raft::apply::idempotency::{self, StoredAnswer};
 use sql::statement::{Class, Control, Direct};
 use sql::{Round, Statement};
 use storage::keys::Kind;
-use types::command::{AuditSection, Command, CommandKind, Envelope, Expectation, Idempotency};
+use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
@@ -124,7 +124,14 @@ impl InTransaction<'_, '_> {
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
         let result = match class {
-            Class::Control(Control::Commit) => return self.commit_open(held, has_failed).await,
+            Class::Control(Control::Commit) => {
+                let copies = std::mem::take(&mut open.copies);
+                let mut result = self.commit_open(held, has_failed).await?;
+                if !result.set.rolled_back {
+                    result.set.copies = Arc::unwrap_or_clone(copies);
+                }
+                return Ok(result);
+            }
             Class::Control(Control::Rollback) => return self.roll_back_open(held).await,
             Class::Control(Control::RollbackTo(name)) => {
                 match self.cx.service.checked(open.roll_back_to(name)) {
@@ -236,7 +243,10 @@ impl InTransaction<'_, '_> {
         } else if statement.notifies() {
             Box::pin(steps::count_reached(self.cx, at, &mut evaluated, true)).await?;
         }
-        let Evaluated { mut plan, result } = evaluated;
+        let Evaluated {
+            mut plan,
+            mut result,
+        } = evaluated;
         if plan.job.is_some() {
             let message = if plan.writes {
                 "this statement needs a background job, which cannot start in a transaction; run \
@@ -247,12 +257,8 @@ impl InTransaction<'_, '_> {
             return Err(CallFailure::new(ErrorCode::WriteConflict, message));
         }
         if is_audited {
-            let is_line = |kind: &CommandKind| match kind {
-                CommandKind::Audit(line) => line.section() == AuditSection::ExecuteAs,
-                _ => false,
-            };
-            plan.commands
-                .retain(|command| !command.kind.as_ref().is_some_and(is_line));
+            let is_line = |of: &Command| matches!(of.kind, Some(CommandKind::Audit(_)));
+            plan.commands.retain(|command| !is_line(command));
         }
         let plan = self.write_ahead(open, plan).await?;
         if plan.has_effect() {
@@ -260,6 +266,9 @@ impl InTransaction<'_, '_> {
             self.check_references(open, false).await?;
         }
         open.check_reads()?;
+        for copy in std::mem::take(&mut result.copies) {
+            types::copies::remember(Arc::make_mut(&mut open.copies), [&copy]);
+        }
         Ok(StatementResult::new(result, open.index))
     }
 

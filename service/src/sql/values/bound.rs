@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 use sql::values::cast;
 use sql::{Param, Statement};
 use types::cell::to_text;
+use types::copies::{Copied, remember};
 use types::erased::Erased;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
@@ -13,6 +14,7 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
+use crate::limits::REQUEST_COPIES_MAX;
 use crate::sql::trees::Trees;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
@@ -35,6 +37,8 @@ pub struct BoundStatement {
     pub next: Option<NextMessages>,
     /// The ids of their claim and their consumer.
     pub next_ids: [Option<String>; 2],
+    /// What the client's earlier requests have copied.
+    pub copies: Vec<Copied>,
 }
 
 /// A statement of a list that is committed together.
@@ -100,6 +104,11 @@ impl BoundStatement {
                  of SQL text"
             ));
         }
+        if request.copies.len() > REQUEST_COPIES_MAX {
+            return wrong(format!(
+                "a request can have at most {REQUEST_COPIES_MAX} copies"
+            ));
+        }
         let mut arrays = Vec::from_iter(JsonArray::all(
             0,
             params,
@@ -136,7 +145,10 @@ impl BoundStatement {
                 )
             })
         };
+        let mut copies = Vec::new();
+        remember(&mut copies, &request.copies);
         Ok(BoundStatement {
+            copies,
             next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
             params: params::read(params, &request.param_types)?,
             text,
@@ -169,6 +181,7 @@ impl BoundStatement {
         }
         SqlRequest {
             param_types: types,
+            copies: self.copies.clone(),
             namespace_id: self.namespace.clone(),
             sql: Some(self.text.clone()),
             params: Some(values.into_iter().map(Into::into).collect()),

@@ -10,7 +10,7 @@ use wire::results::ResultSet;
 use super::contention::Turn;
 use super::{Committer, Planned, Unit, Unplanned};
 use crate::consensus::View;
-use crate::sql::values::render;
+use crate::jobs;
 
 impl Committer<'_, '_> {
     /// Waits for the background job that must end before `unit` can be planned. Returns false if
@@ -30,6 +30,7 @@ impl Committer<'_, '_> {
                     | Statement::AlterTable(_)
                     | Statement::AddSource(_)
                     | Statement::Do(_)
+                    | Statement::EveryUser(_)
             )
         };
         // An earlier attempt of this request may have started a job. The new plan is then wrong: it
@@ -49,10 +50,14 @@ impl Committer<'_, '_> {
         // Release the turn: writers that wait for the same contended key need not wait for the job.
         *turn = None;
         let ended = jobs.wait_for_end(job, self.cx.call.deadline).await;
-        ended.map(|_| true).map_err(|mut error| {
+        let ended = ended.map_err(|mut error| {
             error.maybe_applied = own.is_some();
             error
-        })
+        })?;
+        match ended.filter(|_| own.is_some()) {
+            Some(found) => jobs::partial_failure(&found.record).map_or(Ok(true), Err),
+            None => Ok(true),
+        }
     }
 
     /// Waits for a job that was just started. Returns the log index at which it ended, and the
@@ -65,16 +70,8 @@ impl Committer<'_, '_> {
         let jobs = &self.cx.service.jobs;
         jobs.wake();
         let done = jobs.wait_for_success(job, self.cx.call.deadline).await?;
-        let results = match sql::job_answer(&done.record) {
-            Some((answer, tag)) => vec![render::result(
-                &answer,
-                tag,
-                &self.cx.caller()?.user,
-                self.cx.room,
-            )?],
-            None => results,
-        };
-        Ok((done.version.index, results))
+        let own = jobs::result(&done.record)?;
+        Ok((done.version.index, own.map_or(results, |own| vec![own])))
     }
 
     /// Returns the call's deadline as wall time, by the clock that also gives log entries their

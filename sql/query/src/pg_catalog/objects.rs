@@ -138,6 +138,7 @@ impl PgCatalog {
             effective_user: &self.effective_user,
             is_acting: false,
             ignores_policies: false,
+            is_for_all: false,
             claims: None,
             namespace: self.namespace.as_deref(),
             search_path: &self.search_path,
@@ -150,6 +151,8 @@ impl PgCatalog {
             settings: self.settings.as_ref(),
             locking: None,
             rounds: None,
+            step: None,
+            copies: &[],
             types: None,
             temporary: self.temporary.as_ref(),
         }

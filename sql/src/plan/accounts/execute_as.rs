@@ -1,24 +1,17 @@
 //! Plans EXECUTE AS USER, which runs a statement on the rows and with the rights of another user.
 
-use std::collections::BTreeSet;
-use std::ops::ControlFlow;
-
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_query::params;
-use sql_syntax::names::{QualifiedName, fold};
-use sql_syntax::statement::{
-    Assignment, ConflictAction, ExecuteAs, InsertSource, InsertValue, MergeAction, Statement,
-};
-use sql_syntax::visitors::visit;
-use sqlparser::ast::{ObjectNamePart, Query, TableFactor, Visit, Visitor};
+use sql_syntax::statement::{ExecuteAs, Statement};
 use types::command::{Command, EXECUTE_AS_ACTION};
 use types::schema::Role;
 use types::{Error, ErrorCode};
 
 use crate::plan::context::{Context, may_act_as};
 use crate::plan::draft::{AuditEntry, Draft, Plan};
+use crate::plan::mentions::tables_of;
 use crate::plan::messages::{publish, steps};
 use crate::plan::transaction::locking;
 use crate::plan::writes::{delete, insert, merge, update};
@@ -71,7 +64,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) ->
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
         }
     };
-    if plan.job.is_some() && !plan.writes {
+    if plan.waits() {
         // The statement has not run. It waits for a background job, and is planned again.
         return Ok(plan);
     }
@@ -138,140 +131,4 @@ pub(in crate::plan) fn audit(
     let command = plan.commands.pop();
     Ok(command
         .ok_or_else(|| Error::new(ErrorCode::InternalError, "the audit record was not created"))?)
-}
-
-/// Returns all tables that a statement mentions, also in subqueries.
-pub(in crate::plan) fn tables_of(statement: &Statement) -> Vec<QualifiedName> {
-    let mut seen = BTreeSet::new();
-    let mut tables = mentions_of(statement);
-    tables.retain(|table| seen.insert((table.namespace.clone(), table.name.clone())));
-    tables
-}
-
-/// Same as [`tables_of`], but returns a table once for each mention.
-pub(in crate::plan) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
-    let mut relations = Relations::default();
-    match statement {
-        Statement::Select(query) | Statement::LeaderSelect(query) => relations.of(&**query),
-        Statement::Insert(insert) => {
-            relations.found.push(insert.table.clone());
-            relations.of_source(&insert.source);
-            if let Some(ConflictAction::Update {
-                assignments,
-                selection,
-            }) = insert.on_conflict.as_ref().map(|clause| &clause.action)
-            {
-                relations.of_assignments(assignments);
-                relations.of(selection);
-            }
-            relations.of(&insert.returning);
-        }
-        Statement::Publish(publish) => relations.of_source(&publish.source),
-        Statement::Update(update) => {
-            relations.found.push(update.table.clone());
-            relations.of_assignments(&update.assignments);
-            relations.of(&update.from);
-            relations.of(&update.selection);
-            relations.of(&update.returning);
-        }
-        Statement::Delete(delete) => {
-            relations.found.push(delete.table.clone());
-            relations.of(&delete.using);
-            relations.of(&delete.selection);
-            relations.of(&delete.returning);
-        }
-        Statement::Merge(merge) => {
-            relations.found.push(merge.table.clone());
-            relations.of(&merge.source);
-            relations.of(&merge.condition);
-            for clause in &merge.clauses {
-                relations.of(&clause.condition);
-                match &clause.action {
-                    MergeAction::Nothing | MergeAction::Delete => {}
-                    MergeAction::Update(assignments) => relations.of_assignments(assignments),
-                    MergeAction::Insert { values, .. } => {
-                        values.iter().for_each(|value| relations.of_value(value));
-                    }
-                }
-            }
-        }
-        Statement::With(with) => {
-            let is_part = |table: &QualifiedName| {
-                table.namespace.is_none() && with.parts.iter().any(|part| part.name == table.name)
-            };
-            let all = with.statements().flat_map(mentions_of);
-            relations.found.extend(all.filter(|table| !is_part(table)));
-        }
-        _ => {}
-    }
-    relations.found
-}
-
-/// Collects the names of tables, except those that are defined by WITH.
-#[derive(Default)]
-struct Relations {
-    found: Vec<QualifiedName>,
-    with: BTreeSet<String>,
-}
-
-impl Relations {
-    fn of(&mut self, node: &impl Visit) {
-        let ControlFlow::Continue(()) = visit(node, self);
-    }
-
-    fn of_value(&mut self, value: &InsertValue) {
-        if let InsertValue::Expr(expr) = value {
-            self.of(expr);
-        }
-    }
-
-    fn of_source(&mut self, source: &InsertSource) {
-        match source {
-            InsertSource::Query(query) => self.of(&**query),
-            InsertSource::Values(rows) => rows.iter().flatten().for_each(|v| self.of_value(v)),
-            InsertSource::DefaultValues => {}
-        }
-    }
-
-    fn of_assignments(&mut self, assignments: &[Assignment]) {
-        assignments.iter().for_each(|set| self.of_value(&set.value));
-    }
-}
-
-impl Visitor for Relations {
-    type Break = std::convert::Infallible;
-
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Self::Break> {
-        for table in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.with.insert(fold(&table.alias.name));
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Self::Break> {
-        // With arguments, the name is that of a function.
-        let TableFactor::Table {
-            name: relation,
-            args: None,
-            ..
-        } = factor
-        else {
-            return ControlFlow::Continue(());
-        };
-        let mut parts: Vec<String> = relation
-            .0
-            .iter()
-            .filter_map(|part| match part {
-                ObjectNamePart::Identifier(ident) => Some(fold(ident)),
-                ObjectNamePart::Function(_) => None,
-            })
-            .collect();
-        let name = parts.pop().unwrap_or_default();
-        let namespace = parts.pop();
-        if namespace.is_none() && self.with.contains(&name) {
-            return ControlFlow::Continue(());
-        }
-        self.found.push(QualifiedName { namespace, name });
-        ControlFlow::Continue(())
-    }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod current_grants;
 pub(super) mod default_privileges;
+pub(super) mod every_user;
 pub(super) mod execute_as;
 pub(super) mod grants;
 pub(super) mod owned;

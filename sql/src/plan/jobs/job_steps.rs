@@ -17,7 +17,7 @@ use types::job::{Job, JobState, JobWork};
 use types::schema::{Role, Staleness, Table};
 use types::{Error, ErrorCode};
 
-use super::{StepResult, index_steps, purge, repairs, rewrite};
+use super::{StepResult, every_user, index_steps, purge, repairs, rewrite};
 use crate::limits::{JOB_BUILD_IDLE_ROWS, JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES};
 use crate::plan::context::{Context, Planner, failed};
 use crate::plan::draft::{Draft, Plan, json};
@@ -124,6 +124,9 @@ impl Planner {
                 false => Ok(None),
             };
         }
+        if let JobWork::EveryUser(_) = found.record.work {
+            return self.end_every_user(&lookups, &found.record, now);
+        }
         let table = catalog.table_by_id(&**read, found.record.table_id)?;
         let sequences: Arc<SequenceSession> = Arc::default();
         // The defaults of a temporary table can use temporary sequences, which are in the same
@@ -194,6 +197,22 @@ impl Planner {
         Ok(Some(JobPlan { plan, job }))
     }
 
+    /// Plans the last step of EXECUTE AS EVERY USER. The others are statements.
+    fn end_every_user(
+        &self,
+        lookups: &Arc<Lookups>,
+        job: &Job,
+        now: WallTimeUs,
+    ) -> Result<Option<JobPlan>> {
+        let Some(job) = self.ended(&**lookups, job, now)? else {
+            return Ok(None);
+        };
+        let mut draft = Draft::default();
+        draft.job_step(&job, Vec::new(), None);
+        let plan = lookups.complete(draft.into_plan(Answer::done(""))?)?;
+        Ok(Some(JobPlan { plan, job }))
+    }
+
     /// Prepares the next step of a job. `read`, `index` and `is_idle` are those with which the
     /// current step was planned, and `job` is the record after it, which need not be in the state.
     /// Returns `None` if the step has to be planned on a later state, because it would fail or
@@ -215,7 +234,8 @@ impl Planner {
             | JobWork::RebuildIndexes
             | JobWork::Backfill
             | JobWork::Load { .. }
-            | JobWork::Purge { .. } => false,
+            | JobWork::Purge { .. }
+            | JobWork::EveryUser(_) => false,
         };
         let (true, JobState::Running { next }) = (is_independent, &job.state) else {
             return Ok(None);
@@ -296,14 +316,36 @@ impl Planner {
                 let _zone = zone.transpose()?.map(|zone| zone.enter());
                 let session = rewrite::session(job, rewrite.role, table, (sequences, &types));
                 let context = Context {
-                    params: &rewrite::params(rewrite)?,
+                    params: &super::params(&rewrite.params)?,
                     ..Context::new(self, read, session)
                 };
                 rewrite::step(&context, table, rewrite, next)
             }
-            JobWork::Load { .. } | JobWork::Purge { .. } => Err(gone().into()),
+            JobWork::Load { .. } | JobWork::Purge { .. } | JobWork::EveryUser(_) => {
+                Err(gone().into())
+            }
         }
     }
+}
+
+/// Returns the result and the tag of a write that a job has executed. Returns `None` for other
+/// jobs, because the results of their statements do not depend on the job.
+pub fn job_answer(job: &Job) -> Option<(Answer, &str)> {
+    if let Some((work, progress)) = every_user::progress(job) {
+        return Some((every_user::answer(&work.tag, &progress), &work.tag));
+    }
+    let JobWork::Rewrite(rewrite) = &job.work else {
+        return None;
+    };
+    if rewrite.changes_definition() {
+        return None;
+    }
+    let (done, tag) = match rewrite.set {
+        Some(_) => ("Updated", "UPDATE"),
+        None => ("Deleted", "DELETE"),
+    };
+    let message = format!("{done} {} row(s)", rewrite.rows_changed);
+    Some((Answer::changed(message, rewrite.rows_changed, None), tag))
 }
 
 fn check_not_null(
@@ -430,7 +472,7 @@ fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
         }
         JobWork::Backfill => backfill::finish(draft, table, job.id, is_done),
         // The table's record does not contain the id of such a job.
-        JobWork::Load { .. } | JobWork::Purge { .. } => {}
+        JobWork::Load { .. } | JobWork::Purge { .. } | JobWork::EveryUser(_) => {}
     }
 }
 

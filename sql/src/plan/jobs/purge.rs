@@ -21,7 +21,7 @@ use storage::{Direction, KeyRange, Read, Snapshot};
 use types::command::{CommandKind, Purge};
 use types::file::FileRecord;
 use types::ids::WallTimeUs;
-use types::job::{Job, JobState};
+use types::job::{Job, JobWork};
 use types::schema::Table;
 
 use super::StepResult;
@@ -294,19 +294,19 @@ fn erase_job(
         serde_json::from_slice(record).map_err(|error| corrupt(&key, &error.to_string()))?;
     if job.started_by == user && !job.is_running() {
         draft.delete(key);
-    } else if let JobState::Failed {
-        message, subject, ..
-    } = &mut job.state
+        return Ok(());
+    }
+    let read = context.unexpected(Reason::Search);
+    let table = context.catalog().table_by_id(&read, job.table_id)?;
+    let failure = match &mut job.work {
+        JobWork::EveryUser(work) => work.failure.as_mut(),
+        _ => None,
+    };
+    if table.is_none_or(|of| of.record.kind.has_owner() || of.record.is_temporary())
+        && failure.unwrap_or(&mut job.state).erase_texts()
     {
-        let table = context
-            .catalog()
-            .table_by_id(&context.unexpected(Reason::Search), job.table_id)?;
-        if table.is_none_or(|of| of.record.kind.has_owner() || of.record.is_temporary()) {
-            "PURGE has erased the text of this error".clone_into(message);
-            subject.detail = None;
-            draft.expect(unchanged(&key, version));
-            draft.put(key, json(&job));
-        }
+        draft.expect(unchanged(&key, version));
+        draft.put(key, json(&job));
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::rounds::Rounds;
 use sql_catalog::sequences::SequenceSession;
-use sql_catalog::session::{Param, Session};
+use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone;
 use sql_query::params::with_declared;
@@ -298,16 +298,6 @@ pub(super) fn session<'a>(
         types: Some(types),
         ..Session::new(&job.started_by, role, job.started_at)
     }
-}
-
-/// Returns the parameters of the statement.
-pub(super) fn params(rewrite: &Rewrite) -> types::Result<Vec<Param>> {
-    let fields = row::decode(&rewrite.params);
-    let fields: Vec<(ColumnId, Value)> = fields.map_err(|damaged| {
-        let message = format!("cannot decode the parameters of a background job: {damaged}");
-        Error::new(ErrorCode::InternalError, message)
-    })?;
-    Ok(fields.into_iter().map(|(_, value)| value.into()).collect())
 }
 
 /// Copies the next rows to their new keys.

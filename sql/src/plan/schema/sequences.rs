@@ -35,7 +35,7 @@ pub(in crate::plan) fn with_changes(
 ) -> Result<Plan> {
     // Do not add the changes if the statement must wait for a job, because it is planned again
     // afterwards.
-    let must_wait = plan.job.is_some() && !plan.writes;
+    let must_wait = plan.waits();
     for change in changes {
         if must_wait {
             break;

@@ -58,7 +58,8 @@ fn shows_same_data(before: &Table, after: &Table) -> bool {
         && before.routes == after.routes
 }
 
-fn decode(json: &[u8]) -> storage::Result<Table> {
+/// Decodes the record of a table.
+pub(in crate::plan) fn decode(json: &[u8]) -> storage::Result<Table> {
     serde_json::from_slice(json).map_err(|error| storage::Error::Corrupt {
         what: format!("cannot decode the definition of a table: {error}"),
     })

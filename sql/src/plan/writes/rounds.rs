@@ -41,6 +41,7 @@ pub(in crate::plan) fn begin(
         rows: ROUND_ROWS,
         changed: 0,
         pass: Pass::Change,
+        owners: None,
     }))
 }
 
@@ -60,7 +61,7 @@ fn is_in_cycle(context: &Context<'_>, table: &Table) -> Result<bool> {
 }
 
 /// Returns the round that is being planned.
-pub(super) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
+pub(in crate::plan) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
     match context.session.rounds? {
         Rounds::Running { round, .. } => Some(round),
         Rounds::Possible | Rounds::OnFullDisks => None,
@@ -112,7 +113,7 @@ pub(super) fn smaller(round: &Round, error: Error) -> Result<Plan> {
 }
 
 /// Returns the plan that only asks for a round.
-pub(super) fn only(round: Round) -> Plan {
+pub(in crate::plan) fn only(round: Round) -> Plan {
     Plan {
         next_round: Some(Box::new(round)),
         ..Plan::nothing(Answer::done(""))

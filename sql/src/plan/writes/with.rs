@@ -21,9 +21,10 @@ use sql_syntax::{parse, with_order};
 use sqlparser::ast::{Ident, Query};
 use types::{Error, ErrorCode};
 
-use crate::plan::accounts::execute_as::{highest_param, mentions_of, tables_of};
+use crate::plan::accounts::execute_as::highest_param;
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
+use crate::plan::mentions::{mentions_of, tables_of};
 use crate::plan::rows::references::Enforcer;
 use crate::plan::transaction::locking;
 

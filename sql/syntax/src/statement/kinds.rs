@@ -15,6 +15,7 @@ impl Statement {
                 | Statement::Merge(_)
                 | Statement::With(_)
                 | Statement::ExecuteAs(_)
+                | Statement::EveryUser(_)
                 | Statement::Ack(_)
                 | Statement::Nack(_)
                 | Statement::Extend(_)
@@ -93,6 +94,7 @@ impl Statement {
             Statement::CreateTrigger(_) => "CREATE TRIGGER",
             Statement::DropTrigger(_) => "DROP TRIGGER",
             Statement::ExecuteAs(_) => "EXECUTE AS USER",
+            Statement::EveryUser(_) => "EXECUTE AS EVERY USER",
             Statement::CreateTopic(_) => "CREATE TOPIC",
             Statement::DropTopic(_) => "DROP TOPIC",
             Statement::ClearTopic(_) => "CLEAR TOPIC",
@@ -152,6 +154,7 @@ impl Statement {
             Statement::AlterUser(_) => "ALTER ROLE",
             Statement::DropUsers(_) => "DROP ROLE",
             Statement::ExecuteAs(execute) => execute.statement.tag(),
+            Statement::EveryUser(every) => every.statement.tag(),
             Statement::ChangeOwner(change) => change.tag,
             Statement::ShowNamespaces
             | Statement::ShowTables { .. }
@@ -173,6 +176,7 @@ impl Statement {
             || match self {
                 Statement::Do(block) => block.has(&runs),
                 Statement::ExecuteAs(execute) => runs(&execute.statement),
+                Statement::EveryUser(every) => runs(&every.statement),
                 Statement::With(with) => with.statements().any(runs),
                 Statement::CreateNamespace(create) => create.elements.iter().any(runs),
                 _ => false,

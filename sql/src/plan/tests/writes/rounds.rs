@@ -60,6 +60,7 @@ fn in_rounds(database: &Database, text: &str) -> Result<Answer, Error> {
         rows: 3,
         changed: 0,
         pass: Pass::Change,
+        owners: None,
     };
     loop {
         let before = Arc::clone(&before);

@@ -1,0 +1,160 @@
+//! A migration that has copied only its caller's rows cannot drop those of the other owners.
+
+use cluster_tests::{Cluster, User};
+use serde_json::json;
+
+use crate::postgres::clients::root;
+
+const SETUP: &str = "
+    DROP NAMESPACE IF EXISTS app CASCADE; CREATE NAMESPACE app;
+    CREATE USER TABLE app.t (id INT PRIMARY KEY, title TEXT, new TEXT, unused TEXT);
+    CREATE USER TABLE app.other (id INT PRIMARY KEY, title TEXT, new TEXT, unused TEXT);
+    EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (1, 'a'));
+    EXECUTE AS USER 'bob' (INSERT INTO app.t VALUES (1, 'b'))";
+const COPY: &str = "UPDATE app.t SET new = upper(title)";
+const DROP: &str = "ALTER TABLE app.t DROP COLUMN title";
+const WAY: &str = "EXECUTE AS EVERY USER";
+
+/// Statements after which the last one would lose data. `{copy}` and `{drop}` are the constants.
+const REFUSED: [&str; 13] = [
+    "{copy}; {drop}",
+    "UPDATE app.t SET new = 'long' WHERE length(title) > 0; {drop}",
+    "UPDATE app.t SET new = (SELECT to_jsonb(x)::text FROM app.t x LIMIT 1); {drop}",
+    "{copy}; ALTER TABLE app.t RENAME title TO old; ALTER TABLE app.t DROP old",
+    "{copy}; EXECUTE AS USER 'ann' ({copy}); {drop}",
+    "EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {copy}; {drop}",
+    "DO $$ BEGIN {copy}; END $$; {drop}",
+    "DO $$ BEGIN {copy}; {drop}; END $$",
+    "INSERT INTO app.other SELECT * FROM app.t; DROP TABLE app.t",
+    "CREATE TABLE app.saved AS SELECT id, title FROM app.t; {drop}",
+    "WITH m AS (DELETE FROM app.t RETURNING *) INSERT INTO app.other SELECT * FROM m; DROP TABLE app.t",
+    "MERGE INTO app.other o USING app.t ON o.id = t.id
+       WHEN NOT MATCHED THEN INSERT VALUES (t.id, t.title); DROP TABLE app.t",
+    "CREATE VIEW app.v AS SELECT id, title AS name FROM app.t;
+     INSERT INTO app.other SELECT id, name FROM app.v; DROP TABLE app.t CASCADE",
+];
+
+/// Statements that lose nothing by mistake, and that releases have accepted.
+const ACCEPTED: [&str; 12] = [
+    "{drop}",
+    "UPDATE app.t SET new = 'a' RETURNING *; {drop}",
+    "UPDATE app.t SET title = title || '!' WHERE title <> ''; {drop}",
+    "UPDATE app.t SET new = 'a' WHERE EXISTS (SELECT * FROM app.other); {drop}",
+    "UPDATE app.t SET new = unused; ALTER TABLE app.t DROP unused",
+    "DELETE FROM app.t WHERE title = 'a'; {drop}",
+    "{copy}; ALTER TABLE app.t DROP new; DROP TABLE app.t",
+    "{copy}; ALTER TABLE app.t ALTER title TYPE INT USING length(title)",
+    "EXECUTE AS USER 'bob' ({copy}); {copy}; EXECUTE AS USER 'ann' ({copy}); {drop}",
+    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {drop}",
+    "INSERT INTO app.other SELECT * FROM app.t; DROP NAMESPACE app CASCADE",
+    "INSERT INTO app.other (id) SELECT count(*) FROM app.t; DROP TABLE app.t",
+];
+
+fn text(case: &str) -> String {
+    case.replace("{copy}", COPY).replace("{drop}", DROP)
+}
+
+async fn assert_kept(admin: &User) {
+    let titles = admin.cells("EXECUTE AS EVERY USER (SELECT title FROM app.t)");
+    assert_eq!(titles.await, json!([["ann", "a"], ["bob", "b"]]));
+}
+
+#[tokio::test]
+async fn only_the_drop_of_a_partial_copy_is_refused() {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    for (begin, end) in [("", ""), ("BEGIN;", "; COMMIT")] {
+        for (cases, is_refused) in [(&REFUSED[..], true), (&ACCEPTED[..], false)] {
+            for case in cases {
+                admin.ok(SETUP).await;
+                let reply = admin.sql(&format!("{begin} {} {end}", text(case))).await;
+                let error = reply.body["error"]["message"].as_str();
+                let names_way = error.map(|of| of.starts_with("cannot drop") && of.contains(WAY));
+                assert_eq!(names_way, is_refused.then_some(true), "{case}: {reply:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_plain_write_that_skips_other_owners_gets_a_notice() {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    let ann = admin.create("ann", "user").await;
+    admin.ok(SETUP).await;
+    for (user, sql, has_notice) in [
+        (&admin, COPY, true),
+        (&admin, "DELETE FROM app.t RETURNING id", true),
+        (&admin, "TRUNCATE app.t", true),
+        (&admin, "INSERT INTO app.other SELECT * FROM app.t", true),
+        (&admin, "DO $$ BEGIN DELETE FROM app.t; END $$", true),
+        (&admin, "INSERT INTO app.t VALUES (1)", false),
+        (&admin, "INSERT INTO app.other VALUES (1)", false),
+        (&admin, "DELETE FROM app.other", false),
+        (&admin, "EXECUTE AS USER 'ann' (DELETE FROM app.t)", false),
+        (&ann, COPY, false),
+    ] {
+        let reply = user.sql(sql).await;
+        let notices = reply.results()[0]["notices"].to_string();
+        assert_eq!(notices.contains(WAY), has_notice, "{sql}: {reply:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_postgresql_session_and_a_file_remember_their_copies() {
+    let mut cluster = Cluster::start(3).await;
+    let admin = cluster.root().await;
+    let follower = (cluster.leader().await + 1) % 3;
+    for (case, is_refused) in [
+        ("{copy}; {drop}", true),
+        ("BEGIN; {copy}; {drop}", true),
+        ("BEGIN; {copy}; COMMIT; {drop}", true),
+        ("{copy}; BEGIN; {every}; ROLLBACK; {drop}", true),
+        (
+            "BEGIN; {copy}; SAVEPOINT s; {every}; ROLLBACK TO s; {drop}",
+            true,
+        ),
+        ("BEGIN; {copy}; ROLLBACK; {drop}", false),
+        ("{copy}; {every}; {drop}", false),
+    ] {
+        let script = text(&case.replace("{every}", "EXECUTE AS EVERY USER ({copy})"));
+        admin.ok(SETUP).await;
+        let session = root(&cluster, follower).await;
+        for statement in script.split("; ") {
+            let error = session.batch_execute(statement).await.err();
+            let names_way = error.map(|of| of.as_db_error().unwrap().message().contains(WAY));
+            let is_refused = is_refused && statement == DROP;
+            assert_eq!(names_way, is_refused.then_some(true), "{case}: {statement}");
+        }
+        if case.contains("SAVEPOINT") || case == "BEGIN; {copy}; {drop}" {
+            assert_kept(&admin).await;
+            continue;
+        }
+        admin.ok(SETUP).await;
+        let file = cluster.directory().join("migration.sql");
+        std::fs::write(&file, script.replace("; ", ";\n")).unwrap();
+        let output = cluster.duet(&["sql", "-f", file.to_str().unwrap()]).await;
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), !is_refused, "{case}: {error}");
+        if is_refused {
+            assert!(error.contains(WAY), "{case}: {error}");
+            assert_kept(&admin).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_pg_dump_gets_the_advice_to_use_psql() {
+    let cluster = Cluster::start(1).await;
+    let file = cluster.directory().join("dump.sql");
+    for start in ["SET statement_timeout = 0;", "\\restrict key"] {
+        let dump = format!("--\n-- PostgreSQL database dump\n--\n\n{start}\n");
+        std::fs::write(&file, dump).unwrap();
+        let output = cluster.duet(&["sql", "-f", file.to_str().unwrap()]).await;
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && error.contains("psql -v"),
+            "{error}"
+        );
+    }
+}

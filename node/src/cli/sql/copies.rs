@@ -1,0 +1,46 @@
+//! Carries what a script has copied from one request to the next, so that the server can refuse a
+//! DROP that would lose the rows of other owners.
+
+use client::api::SqlResponse;
+use client::{Client, RequestOptions};
+use serde::Deserialize;
+use types::copies::{Copied, remember};
+
+/// A response, and the `copies` of its results.
+#[derive(Deserialize)]
+#[serde(try_from = "serde_json::Value")]
+struct Response(SqlResponse, Vec<Copied>);
+
+impl TryFrom<serde_json::Value> for Response {
+    type Error = serde_json::Error;
+
+    fn try_from(body: serde_json::Value) -> serde_json::Result<Response> {
+        let results = body["results"].as_array();
+        let mut copies = Vec::new();
+        for result in results.into_iter().flatten() {
+            if let Some(own) = result.get("copies") {
+                copies.extend(Vec::deserialize(own)?);
+            }
+        }
+        Ok(Response(serde_json::from_value(body)?, copies))
+    }
+}
+
+/// Sends a text as one request with the copies of earlier ones, and adds its own.
+pub async fn execute(
+    client: &Client,
+    text: &str,
+    namespace_id: Option<String>,
+    options: &RequestOptions,
+    copies: &mut Vec<Copied>,
+) -> Result<SqlResponse, client::Error> {
+    let request = wire::sql::SqlRequest {
+        sql: Some(text.to_owned()),
+        namespace_id,
+        copies: copies.clone(),
+        ..Default::default()
+    };
+    let Response(response, new) = client.execute_json(&request, options).await?.body;
+    remember(copies, &new);
+    Ok(response)
+}

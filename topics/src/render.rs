@@ -98,7 +98,7 @@ impl<'r> Renderer<'r> {
         }
         let is_key = !message.key.is_empty() || {
             let row = self.row(message, main_image(message)?)?;
-            !row.definition.primary_key.is_empty()
+            !row.definition.table.primary_key.is_empty()
         };
         Ok(is_key.then_some(message.key))
     }
@@ -117,6 +117,20 @@ impl<'r> Renderer<'r> {
             .key()
             .map(|of| row.value(of).clone())
             .collect())
+    }
+
+    /// Returns the version of the table whose columns the payload of a message has, or `None` for
+    /// a published message.
+    ///
+    /// # Errors
+    /// The errors of [`Renderer::payload`].
+    pub fn table(&mut self, message: &Message<'_>) -> storage::Result<Option<Arc<Table>>> {
+        if message.table_id == NO_TABLE {
+            return Ok(None);
+        }
+        let version = row::schema_version(main_image(message)?).map_err(|_| damaged(message))?;
+        let definition = self.definition(message.table_id, version)?;
+        Ok(Some(Arc::clone(&definition.table)))
     }
 
     fn full(&mut self, message: &Message<'_>, out: &mut String) -> storage::Result<()> {
@@ -181,9 +195,7 @@ impl<'r> Renderer<'r> {
     }
 
     fn row(&mut self, message: &Message<'_>, image: &[u8]) -> storage::Result<Row> {
-        let damaged = |_| Error::Corrupt {
-            what: format!("a message of table {} has a damaged row", message.table_id),
-        };
+        let damaged = |_| damaged(message);
         let schema_version = row::schema_version(image).map_err(damaged)?;
         let definition = self.definition(message.table_id, schema_version)?;
         let mut fields = row::decode(image).map_err(damaged)?;
@@ -209,8 +221,8 @@ impl<'r> Renderer<'r> {
             None => {
                 let record: Table = serde_json::from_slice(json)
                     .map_err(|e| unreadable(&format!("is damaged: {e}")))?;
-                let definition = Definition::new(&record)
-                    .map_err(|e| unreadable(&format!("is damaged: {e}")))?;
+                let definition =
+                    Definition::new(record).map_err(|e| unreadable(&format!("is damaged: {e}")))?;
                 self.shared.add(id, written, definition)
             }
         };
@@ -243,11 +255,11 @@ impl Definitions {
     }
 }
 
-/// The part of a table definition that rendering needs.
+/// A table definition, prepared for rendering.
 struct Definition {
+    table: Arc<Table>,
     qualified_name: String,
     columns: Vec<ColumnText>,
-    primary_key: Vec<ColumnId>,
 }
 
 struct ColumnText {
@@ -262,10 +274,10 @@ impl Definition {
     /// Returns the columns of the primary key.
     fn key(&self) -> impl Iterator<Item = &ColumnText> {
         let column = |id: &ColumnId| self.columns.iter().find(|column| column.id == *id);
-        self.primary_key.iter().filter_map(column)
+        self.table.primary_key.iter().filter_map(column)
     }
 
-    fn new(table: &Table) -> Result<Definition, row::MalformedRow> {
+    fn new(table: Table) -> Result<Definition, row::MalformedRow> {
         let columns = table
             .columns
             .iter()
@@ -288,7 +300,7 @@ impl Definition {
         Ok(Definition {
             qualified_name: table.qualified_name(),
             columns,
-            primary_key: table.primary_key.clone(),
+            table: Arc::new(table),
         })
     }
 
@@ -341,6 +353,12 @@ fn main_image<'a>(message: &Message<'a>) -> storage::Result<&'a [u8]> {
         RowOp::Delete => message.before,
     }
     .ok_or_else(|| no_image(message))
+}
+
+fn damaged(message: &Message<'_>) -> Error {
+    Error::Corrupt {
+        what: format!("a message of table {} has a damaged row", message.table_id),
+    }
 }
 
 fn no_image(message: &Message<'_>) -> Error {

@@ -53,6 +53,11 @@ pub struct SqlRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub consumer_id: Option<Param>,
+    /// With `next`: true if these messages should come with the types of their columns, as in a
+    /// consume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<bool>)]
+    pub column_types: Option<Param>,
 }
 
 /// One statement of a transaction.

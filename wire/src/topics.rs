@@ -8,6 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use crate::results::SchemaField;
+
 /// Start position of a group without a position, or of a read without a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, ToSchema)]
 pub enum StartPosition {
@@ -118,6 +120,9 @@ pub struct ConsumeRequest {
     /// Form of the payloads in the response. Default: `base64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_format: Option<PayloadFormat>,
+    /// True if the response should have `schemas`, the types of the payloads' columns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column_types: Option<bool>,
     /// Messages of the group to acknowledge first. If that fails, nothing is read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ack: Option<EarlierAck>,
@@ -166,6 +171,10 @@ pub struct EarlierAck {
 pub struct Deliveries {
     /// The messages.
     pub messages: Vec<Delivery>,
+    /// With `column_types`: the columns that the rows of the messages had when they were written.
+    /// Messages with the same columns share an entry. Absent if no message has a row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<Vec<SchemaField>>,
     /// Offset at which a read without a group continues.
     pub next_offset: u64,
     /// True if more messages are available now.
@@ -191,6 +200,10 @@ pub struct Delivery {
     /// Payload, in the `payload_format` of the request: by default a string in base64.
     #[schema(value_type = Value)]
     pub payload: Payload,
+    /// With `column_types`: the position of the payload's columns in `schemas`, from 0. Absent for
+    /// a published message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<usize>,
     /// Message key: by default the primary key of the row, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,

@@ -30,6 +30,8 @@ struct Commit {
     claim_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consumer_id: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    column_types: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -94,6 +96,7 @@ async fn in_one_request(
         },
         claim_id: claim.as_ref().map(|claim| claim.id.clone()),
         consumer_id: wants_next.then(|| WORKER_NAME.as_str()),
+        column_types: wants_next.then_some(true),
     };
     let (options, attempts) = (once(), AtomicU32::new(0));
     let attach = |request: RequestBuilder, _: bool| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use api::sql::DataType;
+use api::sql::{DataType, SchemaField};
 use api::topics::Op;
 use api::workers::{DeadLetter, SqlStatement};
 use api::{ResultSet, SqlRequest};
@@ -65,7 +65,10 @@ impl Job {
         if let (Some(table), Some(cells)) = (&table, row.as_object_mut()) {
             cells.remove("_table");
             let is_diff = cells.remove("_deleted").is_none() && cells.contains_key("after");
-            let columns = integer_columns(&lease, table).await?;
+            let columns = match &message.columns {
+                Some(columns) => integers(columns),
+                None => integer_columns(&lease, table).await?,
+            };
             match is_diff {
                 true => cells.values_mut().for_each(|side| parse(side, &columns)),
                 false => parse(&mut row, &columns),
@@ -311,7 +314,14 @@ fn parse(row: &mut Value, columns: &[String]) {
     }
 }
 
-/// Returns the names of a table's BIGINT columns, or none if the worker cannot see the table.
+/// Returns the names of the BIGINT columns.
+fn integers(columns: &[SchemaField]) -> Vec<String> {
+    let integers = columns.iter().filter(|it| it.data_type == DataType::BigInt);
+    integers.map(|column| column.name.clone()).collect()
+}
+
+/// Returns the names of the BIGINT columns that a table has now, for a message that came without
+/// its types. Returns none if the worker cannot see the table.
 async fn integer_columns(lease: &Lease, table: &str) -> Result<Vec<String>, Error> {
     let known = &lease.group.integer_columns;
     if let Some((until, columns)) = lock(known).get(table)
@@ -326,8 +336,7 @@ async fn integer_columns(lease: &Lease, table: &str) -> Result<Vec<String>, Erro
         Err(_) => return Ok(Vec::new()),
     };
     let schema = results.into_iter().flat_map(|result| result.schema);
-    let integers = schema.filter(|column| column.data_type == DataType::BigInt);
-    let columns: Vec<String> = integers.map(|column| column.name).collect();
+    let columns = integers(&schema.collect::<Vec<_>>());
     let entry = (Instant::now() + COLUMNS_KEPT, columns.clone());
     lock(known).insert(table.to_owned(), entry);
     Ok(columns)

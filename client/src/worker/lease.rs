@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{env, fs, process};
 
 use api::append::AppendFence;
+use api::sql::SchemaField;
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
 use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
 use api::{SqlRequest, SqlResponse, paths};
@@ -72,11 +73,26 @@ pub struct Message {
     pub deliveries: u32,
     pub dead_letter: Option<DeadLetter>,
     pub traceparent: Option<String>,
+    /// The position of its columns in the `schemas` of the response.
+    schema: Option<usize>,
+    /// The columns that its row had when it was written. Older nodes do not send them.
+    #[serde(skip)]
+    pub columns: Option<Vec<SchemaField>>,
+}
+
+/// A poll, with the field that [`ConsumeBody`] lacks.
+#[derive(Serialize)]
+struct TypedConsume {
+    #[serde(flatten)]
+    body: ConsumeBody,
+    column_types: bool,
 }
 
 #[derive(Deserialize)]
 pub struct Delivery {
     messages: Vec<Message>,
+    #[serde(default)]
+    schemas: Vec<Vec<SchemaField>>,
     lease_id: Option<String>,
 }
 
@@ -113,6 +129,10 @@ impl Group {
             payload_format: Some(PayloadFormat::Json),
             ack: None,
         };
+        let body = TypedConsume {
+            body,
+            column_types: true,
+        };
         let options = RequestOptions::read().timeout(Duration::from_secs(3));
         let waits = Duration::from_secs(seconds);
         let polled = self.claims.poll(&self.client, &body, &options, waits);
@@ -130,10 +150,13 @@ impl Group {
     }
 
     pub fn lease(self: &Arc<Group>, mut delivery: Delivery) -> Option<Lease> {
+        let mut message = delivery.messages.pop()?;
+        let mut schemas = delivery.schemas.into_iter();
+        message.columns = message.schema.and_then(|position| schemas.nth(position));
         Some(Lease {
             group: Arc::clone(self),
             id: delivery.lease_id?,
-            message: delivery.messages.pop()?,
+            message,
             writes: Mutex::new(Writes::Open(Vec::new())),
             transaction: Mutex::default(),
             transaction_turn: tokio::sync::Mutex::new(()),

@@ -2,6 +2,7 @@ import copy
 import json
 import math
 import pickle
+from datetime import date
 
 import numpy as np
 import pytest
@@ -9,7 +10,7 @@ from helpers import Response, job_rows, proxy, with_topic
 
 import duetdb
 from duetdb import Client, Json
-from harness import ASK, REPLY, answers
+from harness import ASK, REPLY, ROOT, answers
 
 
 def test_a_list_of_objects_is_json(root):
@@ -56,6 +57,48 @@ def test_a_job_gets_json_elements_unchanged(root, ns, payload):
     root.sql("INSERT INTO t VALUES ($1, $2)", params)
     [row] = job_rows(root)
     assert [row.get("after", row)] == root.sql("SELECT * FROM t") == [{"docs": docs, "grid": grid}]
+
+
+@pytest.mark.parametrize("payload", ["full", "diff", "key"])
+def test_a_row_keeps_the_types_of_its_time(root, ns, payload):
+    with_topic(root, ns, "n TEXT, day DATE, note BYTES, PRIMARY KEY (n, day)", payload)
+    root.sql(r"INSERT INTO t VALUES ('007', '2026-04-18', '\xff')")
+    root.sql("ALTER TABLE t ALTER COLUMN n TYPE BIGINT USING n::bigint")
+    root.sql("ALTER TABLE t RENAME COLUMN day TO due; ALTER TABLE t DROP COLUMN note")
+    root.sql("INSERT INTO t VALUES (8, '2026-04-19')")
+    old = {"n": "007", "day": date(2026, 4, 18), **({} if payload == "key" else {"note": b"\xff"})}
+    rows = [old, {"n": 8, "due": date(2026, 4, 19)}]
+    if payload == "diff":
+        rows = [{"before": None, "after": row} for row in rows]
+    assert job_rows(root) == rows
+    root.sql(f"ALTER TOPIC {ns}.rows DROP SOURCE t ON INSERT; DROP TABLE t")
+    assert job_rows(root, "later") == rows
+
+
+def test_an_older_node_leaves_the_types_to_the_table(root, ns):
+    root.sql((ROOT / "sdk/behaviours/types.sql").read_text())
+    root.sql("INSERT INTO every (id) VALUES (1), (2)")
+    lookups = []
+
+    def rows(group, ignores_types):
+        def node(path, body, forward):
+            lookups.extend([group] if b"LIMIT 0" in body else [])
+            response = forward()
+            if not (ignores_types and b"column_types" in body):
+                return response
+            reply = response.json()
+            for message in reply.get("next", reply).get("messages", []):
+                del message["schema"]
+            return Response(response.status, response.kind, [json.dumps(reply).encode()])
+
+        seen = []
+        with proxy(node) as url, Client(url, namespace=ns, vectors="numbers") as db:
+            worker = db.worker("changes", group, lambda job: seen.append(job.row), concurrency=1)
+            worker.run_until_idle()
+        return seen
+
+    new, old = rows("new", False), rows("old", True)
+    assert ([row["big"] for row in new], repr(new), set(lookups)) == ([1, 1], repr(old), {"old"})
 
 
 def test_numeric_arrays_are_vectors(root, ns):

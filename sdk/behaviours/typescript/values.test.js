@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { describe, test } from "node:test";
 
@@ -54,6 +55,56 @@ describe("values", { concurrency: 3 }, () => {
     const first = ["10115", ["1"], 7];
     assert.deepEqual([rows.insert.j, rows.update.before.j], [first, first]);
     assert.deepEqual(rows.update.after.grid, [["true"], ["null"]]);
+  });
+
+  test("a_row_keeps_the_types_of_its_time", async () => {
+    const { root, ns } = await setUp();
+    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, n TEXT, big BIGINT, note BYTES);
+      CREATE TOPIC ${ns}.rows;
+      ALTER TOPIC ${ns}.rows ADD SOURCE t ON INSERT;
+      CREATE CONSUMER GROUP 'agent' ON ${ns}.rows WITH (ordered_by_key = true)`);
+    await root.sql("INSERT INTO t VALUES (1, '', 5, $1)", [Uint8Array.of(255)]);
+    const rows = [];
+    async function handle(job) {
+      rows.push(job.row);
+      if (job.row.id === 1) await job.waitFor("approval");
+    }
+    const run = () => drain(root, handle, { topic: "rows", concurrency: 1 });
+    await run();
+    await root.sql("ALTER TABLE t ALTER COLUMN n TYPE BIGINT USING nullif(n, '')::bigint");
+    await root.sql("ALTER TABLE t RENAME COLUMN big TO large; ALTER TABLE t DROP COLUMN note");
+    await root.signal("rows", "1", "approval", true);
+    await root.sql("INSERT INTO t VALUES (2, 7, 6)");
+    await root.sql(`ALTER TOPIC ${ns}.rows DROP SOURCE t ON INSERT; DROP TABLE t`);
+    assert.deepEqual(await run(), []);
+    const old = { id: 1, n: "", big: 5n, note: Uint8Array.of(255) };
+    rows.sort((a, b) => a.id - b.id);
+    assert.deepEqual(rows, [old, old, { id: 2, n: 7n, large: 6n }]);
+  });
+
+  test("an_older_node_leaves_the_types_to_the_table", async (t) => {
+    const { root, ns } = await setUp();
+    await root.sql(readFileSync(new URL("../types.sql", import.meta.url), "utf8"));
+    await root.sql("INSERT INTO every (id) VALUES (1), (2)");
+    const lookups = new Set();
+    async function rows(group, ignoresTypes) {
+      const { url } = await proxy(t, ({ body, response }) => {
+        if (body.includes("LIMIT 0")) lookups.add(group);
+        if (!ignoresTypes || !body.includes("column_types")) return;
+        return async (answer) => {
+          const reply = JSON.parse(await text(answer));
+          for (const message of (reply.next ?? reply).messages ?? []) delete message.schema;
+          response.writeHead(answer.statusCode).end(JSON.stringify(reply));
+        };
+      });
+      const [db, seen] = [new Client(url, { namespace: ns, vectors: "numbers" }), []];
+      const worker = db.worker("changes", group, (job) => seen.push(job.row), { concurrency: 1 });
+      await worker.runUntilIdle({ signals: false });
+      return seen;
+    }
+    const seen = await rows("new", false);
+    assert.deepEqual(seen, await rows("old", true));
+    assert.deepEqual([seen.map((row) => row.big), [...lookups]], [[1n, 1n], ["old"]]);
   });
 
   test("numeric_arrays_are_vectors", async (t) => {

@@ -183,3 +183,30 @@ def test_a_worker_that_cannot_work_says_why(root, alice):
         alice.worker("questions", "agent", print).run()
     with pytest.raises(TypeError, match="AsyncClient"):
         root.worker("questions", "agent", asynchronous)
+
+
+def test_a_row_keeps_its_types_through_a_wait_a_dead_letter_and_a_redrive(root, ns):
+    root.sql(f"""CREATE TABLE t (id INT PRIMARY KEY, n BIGINT); CREATE TOPIC {ns}.rows;
+        ALTER TOPIC {ns}.rows ADD SOURCE t ON INSERT; CREATE TOPIC {ns}.failed;
+        CREATE CONSUMER GROUP 'g' ON {ns}.rows
+        WITH (dead_letter = '{ns}.failed', ordered_by_key = true)""")
+    root.sql("INSERT INTO t VALUES (1, 7)")
+    seen = []
+
+    def handle(job):
+        seen.append(job.row["n"])
+        if len(seen) <= 2:
+            job.wait_for("approval")
+            raise duetdb.Reject("denied")
+
+    def run(topic):
+        root.worker(topic, "g", handle).run_until_idle()
+
+    run("rows")
+    root.sql("ALTER TABLE t ALTER COLUMN n TYPE TEXT")
+    root.signal("rows", "1", "approval", True)
+    run("rows")
+    run("failed")
+    root.sql(f"REDRIVE {ns}.failed")
+    run("rows")
+    assert seen == [7, 7, 7, 7]

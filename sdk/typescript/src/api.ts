@@ -5,12 +5,12 @@ import type { Request, RequestOptions } from "./request.js";
 import { parts, qualified, result, type Result, type ResultBody, type Statement } from "./sql.js";
 import { activeTraceparent } from "./telemetry.js";
 import type { Transport } from "./transport.js";
-import { decoder, type Decoders, type FileCell, type Vectors } from "./values.js";
+import { decoder, type Column, type Decoders, type FileCell, type Vectors } from "./values.js";
 import { now } from "./waiting.js";
 
 const SQL = "/v1/api/sql";
 const FILE_TICKET = "/v1/api/auth/file-ticket";
-/** For this long, a worker does not notice that a column has another type. */
+/** For this long, a worker of an older node does not notice that a column has another type. */
 const COLUMNS_KEPT_SECONDS = 10;
 
 export function uniqueId(): string {
@@ -105,11 +105,15 @@ export class Api {
   async columns(table: string, inPayload: boolean): Promise<Decoders> {
     const sql = `SELECT * FROM ${qualified(table)} LIMIT 0`;
     const [body] = await this.sql({ sql }, { repeat: "evenIfLate" });
-    const { vectors } = this.settings;
-    return new Map(body?.schema?.map((each) => [each.name, decoder(each, vectors, inPayload)]));
+    return this.decoders(body?.schema ?? [], inPayload);
   }
 
-  /** Returns the decoders for a message with these columns, or none if the table is hidden. */
+  decoders(schema: readonly Column[], inPayload: boolean): Decoders {
+    const { vectors } = this.settings;
+    return new Map(schema.map((each) => [each.name, decoder(each, vectors, inPayload)]));
+  }
+
+  /** Returns the decoders for a message without types, or none if its table is hidden. */
   async payloadColumns(table: string, names: string[]): Promise<Decoders> {
     const known = this.payloads.get(table);
     if (known && now() < known.until && names.every((name) => known.decoders.has(name))) {

@@ -38,6 +38,7 @@ export class Claims {
       limit: 1,
       timeout_seconds: waitSeconds,
       ...this.#terms(),
+      column_types: true,
       claim_id: id,
       abandoned_claims: listed.length > 0 ? listed : undefined,
     };
@@ -59,7 +60,8 @@ export class Claims {
     let delivery: Delivery | undefined;
     try {
       const noting = api.with({ onFailure: () => (hasFailed = true) });
-      const fields = { next: this.#terms(), claim_id: id, consumer_id: this.workerName };
+      const names = { claim_id: id, consumer_id: this.workerName };
+      const fields = { next: this.#terms(), column_types: true, ...names };
       delivery = await noting.acknowledge(statements, fields);
       return delivery;
     } finally {

@@ -8,6 +8,7 @@ import { expectRejection } from "./rejections.js";
 import type { RequestOptions } from "./request.js";
 import { WorkSpan } from "./spans.js";
 import { literal, qualified, statement, type Statement } from "./sql.js";
+import type { Column } from "./values.js";
 import { after, now, onAbort, pause } from "./waiting.js";
 import type { Writes } from "./writes.js";
 
@@ -28,6 +29,8 @@ export interface Message {
   offset: number;
   timestamp_ms: number;
   payload: unknown;
+  /** The position of its columns in `schemas`. */
+  schema?: number;
   op: string;
   deliveries: number;
   key?: string;
@@ -39,6 +42,7 @@ export interface Message {
 
 export interface Delivery {
   messages: Message[];
+  schemas?: Column[][];
   lease_id: string;
 }
 
@@ -106,6 +110,8 @@ export class Lease {
     private readonly claims: Claims,
     readonly id: string,
     readonly message: Message,
+    /** The columns that the row had when it was written. Older nodes do not send them. */
+    readonly columns: Column[] | undefined,
   ) {
     this.#committing = claims.api.with({ successes: () => this.#extensions });
     this.api = this.#committing.with({ signal: this.signal });
@@ -117,7 +123,9 @@ export class Lease {
   /** Returns the lease in a response, if it has a message. */
   static of(claims: Claims, delivery: Delivery | undefined): Lease | undefined {
     const message = delivery?.messages[0];
-    return message && new Lease(claims, delivery.lease_id, message);
+    if (!message) return undefined;
+    const columns = message.schema === undefined ? undefined : delivery.schemas?.[message.schema];
+    return new Lease(claims, delivery.lease_id, message, columns);
   }
 
   /** The fields that name this lease in a request. */

@@ -162,7 +162,8 @@ impl<'a> StatementBatch<'a> {
         let cx = &self.cx;
         let (next, of_next) = match self.claimed.take().zip(cx.request.next) {
             Some((claimed, next)) => {
-                let read = cx.service.topics.next_messages(claimed, &next, cx.room);
+                let wanted = (&next, cx.request.next_has_types);
+                let read = cx.service.topics.next_messages(claimed, wanted, cx.room);
                 Box::pin(read).await.unzip()
             }
             None => (None, None),

@@ -13,7 +13,7 @@ use wire::headers::Consistency;
 use wire::paths;
 use wire::topics::{
     AckRequest, ConsumeRequest, Deliveries, EarlierAck, LatestOffsetsRequest,
-    LatestOffsetsResponse, PartitionEnd, PayloadFormat, StartPosition,
+    LatestOffsetsResponse, PartitionEnd, StartPosition,
 };
 
 use super::abandoned::check_ids;
@@ -22,6 +22,7 @@ use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
 use super::release::{LeaseReturn, still_held};
+use super::render::Format;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::call::{Call, Reply};
@@ -67,7 +68,10 @@ impl Handler for Consume {
         Json(mut request): Json<ConsumeRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<Deliveries> {
-        let format = request.payload_format.unwrap_or_default();
+        let format = Format {
+            payload: request.payload_format.unwrap_or_default(),
+            has_types: request.column_types.unwrap_or_default(),
+        };
         let claim = topics.claim_wanted(&request)?;
         let mut call = context.call.clone();
         let mut granted = None;
@@ -210,7 +214,7 @@ impl TopicService {
         &self,
         call: &Call,
         request: ConsumeRequest,
-        format: PayloadFormat,
+        format: Format,
     ) -> Result<Reply<Deliveries>> {
         if call.min_index > 0 {
             self.consensus
@@ -227,15 +231,8 @@ impl TopicService {
             topic: request.topic_id,
         };
         let reading = self.read(&read, call).await?;
-        let messages = self.render(&reading, format)?;
-        self.metrics.delivered(messages.len());
-        let body = Deliveries {
-            messages,
-            next_offset: reading.next_offset,
-            has_more: reading.has_more,
-            lease_id: None,
-            lease_expires_ms: None,
-        };
+        let body = self.render(&reading, format)?;
+        self.metrics.delivered(body.messages.len());
         Reply::json(&body, reading.view.index)
     }
 
@@ -244,7 +241,7 @@ impl TopicService {
     async fn deliver(
         &self,
         call: &Call,
-        (request, format): (&ConsumeRequest, PayloadFormat),
+        (request, format): (&ConsumeRequest, Format),
         granted: Reply,
         lease_return: LeaseReturn,
     ) -> Result<Reply<Deliveries>> {
@@ -278,7 +275,7 @@ impl TopicService {
         &self,
         (view, topic): (View, Arc<Topic>),
         (grant, lease): (GrantWire, &ReleaseRequest),
-        (format, max_bytes): (PayloadFormat, usize),
+        (format, max_bytes): (Format, usize),
         give_back: impl FnOnce(ReleaseRequest) -> F,
     ) -> Result<Deliveries> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
@@ -307,14 +304,12 @@ impl TopicService {
             has_more,
             view,
         };
-        let messages = self.render(&reading, format)?;
-        self.metrics.delivered(messages.len());
+        let rendered = self.render(&reading, format)?;
+        self.metrics.delivered(rendered.messages.len());
         Ok(Deliveries {
-            messages,
-            next_offset,
-            has_more,
             lease_id: Some(grant.lease_id),
             lease_expires_ms: Some(unix_ms(self.consensus.raft()) + grant.remaining_ms),
+            ..rendered
         })
     }
 

@@ -19,6 +19,7 @@ use super::claim::Outlook;
 use super::consume::{lease_ms, limit};
 use super::grants::Claimed;
 use super::release::Held;
+use super::render::Format;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
 use crate::call::{Call, CallFailure, json_bytes};
@@ -118,17 +119,22 @@ impl TopicService {
         Ok(Some((topic.record, claim)))
     }
 
-    /// Returns the messages that were leased for `next`, with their lease. Releases
-    /// them if they cannot be read, or need more than `room` bytes.
+    /// Returns the messages that were leased for `next`, with their lease, and with the types of
+    /// their columns if `has_types`. Releases them if they cannot be read, or need more than `room`
+    /// bytes.
     pub async fn next_messages(
         &self,
         Claimed { reply, held }: Claimed,
-        next: &NextMessages,
+        (next, has_types): (&NextMessages, bool),
         room: usize,
     ) -> Option<(Deliveries, Held)> {
         let (view, held) = (self.consensus.local_view(), held?);
         let topic = self.topic_by_id(&view, held.lease.topic_id, "").ok()?;
-        let form = (next.payload_format.unwrap_or_default(), CONSUME_MAX_BYTES);
+        let format = Format {
+            payload: next.payload_format.unwrap_or_default(),
+            has_types,
+        };
+        let form = (format, CONSUME_MAX_BYTES);
         let granted = (reply.grant?, &held.lease);
         let read = self.read_granted((view, topic), granted, form, |rest| self.give_back(rest));
         let messages = read.await.ok()?;

@@ -1,26 +1,99 @@
 //! Converts stored messages to the form for consumers.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use sql::ResultColumn;
+use sql::values::wire_types;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
 use types::Result;
-use types::schema::RowOp;
-use wire::topics::{DeadLetter, Delivery, Op, Payload, PayloadFormat};
+use types::ids::TableId;
+use types::schema::{Column, PayloadMode, RowOp};
+use wire::results::SchemaField;
+use wire::topics::{DeadLetter, Deliveries, Delivery, Op, Payload, PayloadFormat};
 
 use super::TopicService;
 use super::read::Reading;
+use crate::sql::render::schema;
+
+/// The form in which a consumer wants its messages.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Format {
+    pub payload: PayloadFormat,
+    /// True if the response tells the types of the payloads' columns.
+    pub has_types: bool,
+}
 
 impl TopicService {
-    pub(super) fn render(&self, reading: &Reading, format: PayloadFormat) -> Result<Vec<Delivery>> {
+    /// Returns the response for the messages, without a lease.
+    pub(super) fn render(&self, reading: &Reading, format: Format) -> Result<Deliveries> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
         let place = (topic_id.as_str(), reading.partition);
-        let messages = reading.messages.iter();
-        let rendered = messages.map(|fetched| rendered(&mut renderer, place, fetched, format));
-        self.consensus.stored(rendered.collect())
+        let mut schemas = Schemas::default();
+        let render = |fetched: &Fetched| -> storage::Result<Delivery> {
+            let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
+            if format.has_types {
+                delivery.schema = schemas.position(&mut renderer, &fetched.message()?)?;
+            }
+            Ok(delivery)
+        };
+        let messages: storage::Result<Vec<_>> = reading.messages.iter().map(render).collect();
+        Ok(Deliveries {
+            messages: self.consensus.stored(messages)?,
+            schemas: schemas.all,
+            next_offset: reading.next_offset,
+            has_more: reading.has_more,
+            lease_id: None,
+            lease_expires_ms: None,
+        })
     }
+}
+
+/// The columns of the messages of one response.
+#[derive(Default)]
+struct Schemas {
+    all: Vec<Vec<SchemaField>>,
+    /// Positions in `all`, by table, schema version, and whether a payload has only the key.
+    positions: BTreeMap<(TableId, u32, bool), usize>,
+}
+
+impl Schemas {
+    /// Returns the position of a message's columns, which it adds if they are new. Returns `None`
+    /// for a published message.
+    fn position(
+        &mut self,
+        renderer: &mut Renderer<'_>,
+        message: &Message<'_>,
+    ) -> storage::Result<Option<usize>> {
+        let Some(table) = renderer.table(message)? else {
+            return Ok(None);
+        };
+        // A consumer of keys may have no right to know the other columns.
+        let is_key = message.payload == PayloadMode::Key;
+        let id = (message.table_id, table.schema_version, is_key);
+        let position = self.positions.entry(id).or_insert_with(|| {
+            let is_shown = |column: &&Column| !is_key || table.primary_key.contains(&column.id);
+            let columns = table.columns.iter().filter(is_shown);
+            let columns: Vec<_> = columns.map(result_column).collect();
+            self.all.push(schema(&columns));
+            self.all.len() - 1
+        });
+        Ok(Some(*position))
+    }
+}
+
+/// Returns a column with the type that it has in the result of a query.
+fn result_column(column: &Column) -> ResultColumn {
+    let result = ResultColumn {
+        is_float: column.is_float,
+        pg_type: wire_types::of_column(column),
+        ..ResultColumn::new(&column.name, column.data_type)
+    };
+    result.with_char_length(column.char_length())
 }
 
 fn rendered(
@@ -40,6 +113,7 @@ fn rendered(
             PayloadFormat::Base64 => Payload::Text(STANDARD.encode(payload)),
             PayloadFormat::Json => Payload::json(payload),
         },
+        schema: None,
         key: renderer.key(&message)?.map(str::to_owned),
         timestamp_ms: message.timestamp_ms(),
         user: Some(message.user.to_owned()).filter(|user| !user.is_empty()),

@@ -11,11 +11,12 @@ use types::ids::{LogIndex, Offset, PartitionId, TopicId};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
-use wire::topics::{Delivery, PayloadFormat};
+use wire::topics::Delivery;
 
 use super::TopicService;
 use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
+use super::render::Format;
 use super::wire::Start;
 use crate::call::Call;
 use crate::consensus::stopping;
@@ -138,7 +139,7 @@ impl TopicService {
             founding: foundings.last().copied(),
             next: reading.next_offset,
             opened_at: reading.view.index,
-            ready: self.render(&reading, PayloadFormat::Base64)?.into(),
+            ready: self.render(&reading, Format::default())?.messages.into(),
             call,
             changes: self.consensus.topic_watch(reading.topic.id, None),
             _place: place,
@@ -249,7 +250,7 @@ impl MessageStream {
             .visible(&view, self.call.caller()?, &topic)??;
         let reading = service.take(first, &visible, topic, self.next, tail, view)?;
         self.ready
-            .extend(service.render(&reading, PayloadFormat::Base64)?);
+            .extend(service.render(&reading, Format::default())?.messages);
         self.next = reading.next_offset;
         Ok(reading.has_more)
     }

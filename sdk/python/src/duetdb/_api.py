@@ -16,7 +16,7 @@ from ._transport import Request, Transport
 from ._values import Decoder, File, Upload, Vectors, decoder, labelled
 
 _SQL = "/v1/api/sql"
-# For this long, a worker does not notice that a column has another type.
+# For this long, a worker of an older node does not notice that a column has another type.
 _COLUMNS_KEPT_SECONDS = 10
 
 
@@ -102,10 +102,13 @@ class Api:
         query = statement(f"SELECT * FROM {qualified(table)} LIMIT 0")
         request = self.request(query, {}, is_background=True, bearer=bearer)
         schema = (await self.transport.json(request))["results"][0]["schema"]
+        return self.decoders(schema, in_payload=in_payload)
+
+    def decoders(self, schema: list[dict[str, Any]], *, in_payload: bool) -> dict[str, Decoder]:
         return {each["name"]: decoder(each, self.vectors, in_payload=in_payload) for each in schema}
 
     async def payload_columns(self, table: str, names: Iterable[str]) -> dict[str, Decoder]:
-        """Returns the decoders for a message with these columns, or none if the table is hidden."""
+        """Returns the decoders for a message without types, or none if its table is hidden."""
         until, known = self._columns.get(table, (0.0, {}))
         if time.monotonic() >= until or not known.keys() >= set(names):
             try:

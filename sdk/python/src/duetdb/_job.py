@@ -54,7 +54,7 @@ class Message:
 
 
 async def decode(lease: Lease) -> Message:
-    """Converts the cells of a message by the types that its table has."""
+    """Converts the cells of a message by the types that its row had when it was written."""
     message = lease.message
     payload = message["payload"]
     row = dict(payload) if isinstance(payload, dict) else {}
@@ -62,8 +62,11 @@ async def decode(lease: Lease) -> Message:
     if table:
         is_diff = row.keys() == {"before", "after"}
         row.pop("_deleted", None)
-        names = (row["after"] or row["before"] or {}) if is_diff else row
-        columns = await lease.during_handler(lambda: lease.api.payload_columns(table, names))
+        if lease.columns is not None:
+            columns = lease.api.decoders(lease.columns, in_payload=True)
+        else:
+            names = (row["after"] or row["before"] or {}) if is_diff else row
+            columns = await lease.during_handler(lambda: lease.api.payload_columns(table, names))
         if is_diff:
             row = {side: cells and decode_row(cells, columns) for side, cells in row.items()}
         else:

@@ -55,6 +55,11 @@ class Lease:
         self.api = api
         self.id: str = delivery["lease_id"]
         self.message: dict[str, Any] = delivery["messages"][0]
+        position = self.message.get("schema")
+        #: The columns that the row had when it was written. Older nodes do not send them.
+        self.columns: list[dict[str, Any]] | None = (
+            None if position is None else delivery["schemas"][position]
+        )
         self.writes = Writes()
         #: The `n` of tokens in ordinary tables, whose key need not include the question.
         self.token_numbers = count()
@@ -241,7 +246,7 @@ class Lease:
         ack, claim_id = self._own("ACK"), uuid.uuid4().hex
         claim = {"lease_seconds": self._seconds, "payload_format": "json"}
         names = {"claim_id": claim_id, "consumer_id": worker_name()}
-        fields = {"next": claim, **names} if wants_next else {}
+        fields = {"next": claim, "column_types": True, **names} if wants_next else {}
         request = self._commit_request(self.writes, ack, fields)
         if request is None:
             await self._outlast(lambda: self._commit_in_transaction(self.writes, ack))

@@ -91,6 +91,7 @@ class Polls:
             "timeout_seconds": seconds,
             "lease_seconds": self._lease_seconds,
             "payload_format": "json",
+            "column_types": True,
             "claim_id": claim_id,
             "abandoned_claims": abandoned,
         }

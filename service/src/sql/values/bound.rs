@@ -39,6 +39,8 @@ pub struct BoundStatement {
     pub next_ids: [Option<String>; 2],
     /// What the client's earlier requests have copied.
     pub copies: Vec<Copied>,
+    /// True if these messages come with the types of their columns.
+    pub next_has_types: bool,
 }
 
 /// A statement of a list that is committed together.
@@ -150,6 +152,10 @@ impl BoundStatement {
         Ok(BoundStatement {
             copies,
             next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
+            next_has_types: match request.column_types.filter(|_| request.next.is_some()) {
+                Some(given) => wants_types(&given)?,
+                None => false,
+            },
             params: params::read(params, &request.param_types)?,
             text,
             namespace: request.namespace_id,
@@ -197,6 +203,16 @@ impl BoundStatement {
         });
         self.text.len() + size_of_val(self.params.as_slice()) + texts.sum::<usize>()
     }
+}
+
+/// Reads the field `column_types` of a request.
+fn wants_types(given: &wire::sql::Param) -> Result<bool> {
+    serde_json::from_str(given.json()).map_err(|_| {
+        Error::new(
+            ErrorCode::InvalidInput,
+            "column_types must be true or false",
+        )
+    })
 }
 
 /// Returns the error for a request without statements.

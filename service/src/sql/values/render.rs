@@ -87,7 +87,8 @@ fn malformed(error: serde_json::Error) -> Error {
     )
 }
 
-fn schema(columns: &[ResultColumn]) -> Vec<SchemaField> {
+/// Returns the description of columns for a response.
+pub fn schema(columns: &[ResultColumn]) -> Vec<SchemaField> {
     let field = |(index, column): (u32, &ResultColumn)| SchemaField {
         name: column.name.clone(),
         data_type: match DataType::of(column.data_type) {

@@ -35,6 +35,34 @@ async fn a_job_gets_json_elements_unchanged() {
 }
 
 #[tokio::test]
+async fn a_row_keeps_the_types_of_its_time() {
+    let app = App::start(1).await;
+    app.root
+        .ok("ALTER TABLE app.questions ADD COLUMN n TEXT DEFAULT '7'")
+        .await;
+    app.ask(&["a"]).await;
+    app.root
+        .ok("ALTER TABLE app.questions DROP COLUMN n, ADD COLUMN m BIGINT DEFAULT 7")
+        .await;
+    app.ask(&["b"]).await;
+    app.root
+        .ok("ALTER TABLE app.questions RENAME COLUMN m TO n")
+        .await;
+    app.ask(&["c"]).await;
+    let handler = async |job: Job| {
+        let seen = json!([job.row["id"], job.row["n"], job.row["m"]]);
+        job.write(REPLY, vec![seen.to_string().into()]);
+        Ok(())
+    };
+    // The commit of each job leases the next one.
+    let worker = app.worker(|options| options.concurrency = 1);
+    worker.run_until_idle(handler).await.unwrap();
+    let expected = [r#"["a","7",null]"#, r#"["b",null,7]"#, r#"["c",7,null]"#];
+    let expected = json!(expected.map(|answer| [answer]));
+    assert_eq!(app.alice.cells(ANSWERS).await, expected);
+}
+
+#[tokio::test]
 async fn reads_do_not_grow_with_the_data() {
     let app = App::start(1).await;
     grow(&app, 1, 5).await;
@@ -58,7 +86,7 @@ async fn grow(app: &App, first: u32, last: u32) {
     tokio::join!(app.root.ok(&rows), app.alice.ok(&rows));
 }
 
-/// A new worker asks for the columns of the table, and after a failure for the group's options.
+/// After a failure, a new worker asks for the group's options.
 async fn keys_of_a_failed_job(app: &App, question: &str) -> f64 {
     app.ask(&[question]).await;
     let before = keys_read(app).await;

@@ -162,7 +162,12 @@ impl<'a> StatementBatch<'a> {
         let cx = &self.cx;
         let (next, of_next) = match self.claimed.take().zip(cx.request.next) {
             Some((claimed, next)) => {
-                let wanted = (&next, cx.request.next_has_types);
+                let caller = cx
+                    .call
+                    .caller
+                    .as_ref()
+                    .filter(|_| cx.request.next_has_types);
+                let wanted = (&next, caller.map(|of| of.user.as_str()));
                 let read = cx.service.topics.next_messages(claimed, wanted, cx.room);
                 Box::pin(read).await.unzip()
             }

@@ -70,7 +70,7 @@ impl Handler for Consume {
     ) -> HandlerResult<Deliveries> {
         let format = Format {
             payload: request.payload_format.unwrap_or_default(),
-            has_types: request.column_types.unwrap_or_default(),
+            types_for: (request.column_types == Some(true)).then_some(&context.call.caller()?.user),
         };
         let claim = topics.claim_wanted(&request)?;
         let mut call = context.call.clone();
@@ -214,7 +214,7 @@ impl TopicService {
         &self,
         call: &Call,
         request: ConsumeRequest,
-        format: Format,
+        format: Format<'_>,
     ) -> Result<Reply<Deliveries>> {
         if call.min_index > 0 {
             self.consensus
@@ -241,7 +241,7 @@ impl TopicService {
     async fn deliver(
         &self,
         call: &Call,
-        (request, format): (&ConsumeRequest, Format),
+        (request, format): (&ConsumeRequest, Format<'_>),
         granted: Reply,
         lease_return: LeaseReturn,
     ) -> Result<Reply<Deliveries>> {
@@ -275,7 +275,7 @@ impl TopicService {
         &self,
         (view, topic): (View, Arc<Topic>),
         (grant, lease): (GrantWire, &ReleaseRequest),
-        (format, max_bytes): (Format, usize),
+        (format, max_bytes): (Format<'_>, usize),
         give_back: impl FnOnce(ReleaseRequest) -> F,
     ) -> Result<Deliveries> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(

@@ -120,19 +120,19 @@ impl TopicService {
     }
 
     /// Returns the messages that were leased for `next`, with their lease, and with the types of
-    /// their columns if `has_types`. Releases them if they cannot be read, or need more than `room`
-    /// bytes.
+    /// their columns for the user `types_for`. Releases them if they cannot be read, or need more
+    /// than `room` bytes.
     pub async fn next_messages(
         &self,
         Claimed { reply, held }: Claimed,
-        (next, has_types): (&NextMessages, bool),
+        (next, types_for): (&NextMessages, Option<&str>),
         room: usize,
     ) -> Option<(Deliveries, Held)> {
         let (view, held) = (self.consensus.local_view(), held?);
         let topic = self.topic_by_id(&view, held.lease.topic_id, "").ok()?;
         let format = Format {
             payload: next.payload_format.unwrap_or_default(),
-            has_types,
+            types_for,
         };
         let form = (format, CONSUME_MAX_BYTES);
         let granted = (reply.grant?, &held.lease);

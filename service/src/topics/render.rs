@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use sql::ResultColumn;
 use sql::values::wire_types;
+use sql::{Failure, Permissions, ResultColumn};
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
 use types::Result;
+use types::grant::Privilege;
 use types::ids::TableId;
 use types::schema::{Column, PayloadMode, RowOp};
 use wire::results::SchemaField;
@@ -21,22 +22,24 @@ use crate::sql::render::schema;
 
 /// The form in which a consumer wants its messages.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Format {
+pub(super) struct Format<'a> {
     pub payload: PayloadFormat,
-    /// True if the response tells the types of the payloads' columns.
-    pub has_types: bool,
+    /// The consumer, if the response tells them the types of the payloads' columns.
+    pub types_for: Option<&'a str>,
 }
 
 impl TopicService {
     /// Returns the response for the messages, without a lease.
-    pub(super) fn render(&self, reading: &Reading, format: Format) -> Result<Deliveries> {
+    pub(super) fn render(&self, reading: &Reading, format: Format<'_>) -> Result<Deliveries> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
         let place = (topic_id.as_str(), reading.partition);
-        let mut schemas = Schemas::default();
+        let (mut schemas, mut shown) = (Schemas::default(), BTreeMap::new());
         let render = |fetched: &Fetched| -> storage::Result<Delivery> {
             let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
-            if format.has_types {
+            if let Some(user) = format.types_for
+                && self.shows_types(reading, user, fetched.message()?.table_id, &mut shown)?
+            {
                 delivery.schema = schemas.position(&mut renderer, &fetched.message()?)?;
             }
             Ok(delivery)
@@ -50,6 +53,30 @@ impl TopicService {
             lease_id: None,
             lease_expires_ms: None,
         })
+    }
+
+    /// Returns false for a table that the user may not read. Programs of earlier releases rely on
+    /// getting the JSON forms of its values. `known` has the answers so far.
+    fn shows_types(
+        &self,
+        reading: &Reading,
+        user: &str,
+        table: TableId,
+        known: &mut BTreeMap<TableId, bool>,
+    ) -> storage::Result<bool> {
+        if let Some(is_shown) = known.get(&table) {
+            return Ok(*is_shown);
+        }
+        let (state, role) = (&*reading.view.state, self.accounts.role(user));
+        let rights = Permissions::of_user(state, &self.catalog, user, role);
+        let found = self.catalog.table_by_id(state, table)?;
+        let is_shown = match found.map(|of| rights.require(&of.record, &[Privilege::Select])) {
+            None | Some(Ok(())) => true,
+            Some(Err(Failure::Refused(_))) => false,
+            Some(Err(Failure::Storage(error))) => return Err(error),
+        };
+        known.insert(table, is_shown);
+        Ok(is_shown)
     }
 }
 

@@ -1,6 +1,6 @@
 //! No way to consume shows a message that the caller may not see.
 
-use cluster_tests::{User, wait};
+use cluster_tests::{Cluster, User, wait};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -161,4 +161,21 @@ async fn a_grant_to_all_users_gives_no_groups_while_a_topic_has_a_published_mess
 
     own.given(&["CLEAR TOPIC {ns}.out"]).await;
     own.alice.ok(&reset).await;
+}
+
+#[tokio::test]
+async fn only_a_reader_of_the_table_gets_the_types_of_its_messages() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok("
+        CREATE NAMESPACE app; CREATE TABLE app.t (id BIGINT) WITH (ACCESS_LEVEL = 'dba');
+        CREATE TOPIC app.e; ALTER TOPIC app.e ADD SOURCE app.t ON INSERT;
+        INSERT INTO app.t VALUES (1)")
+        .await;
+    let worker = root.create("worker", "service").await;
+    let read = json!({"topic_id": "app.e", "start": "Earliest", "column_types": true});
+    for (user, schema) in [(&root, json!(0)), (&worker, json!(null))] {
+        let reply = user.consume(read.clone()).await;
+        assert_eq!(reply.messages()[0]["schema"], schema, "{reply:?}");
+    }
 }

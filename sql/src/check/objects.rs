@@ -146,7 +146,7 @@ pub(super) fn job(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
         ensure!(is_marked, "user {user:?} is not marked as being purged");
     } else if let JobWork::EveryUser(work) = &job.work {
         // The job ends by itself if one of its tables is dropped.
-        for table in &work.tables {
+        for (table, _) in &work.tables {
             state.assigned(keys::COUNTER_TABLE, *table)?;
         }
         ensure!(

@@ -15,21 +15,21 @@ use sql_query::{Joined, WithTables};
 use sql_syntax::names::QualifiedName;
 use sql_syntax::param::TypeText;
 use sql_syntax::statement::{
-    Assignment, ConflictAction, ExplainOptions, Given, Insert, InsertSource, InsertValue, Merge,
-    MergeAction, Statement, WithStatement,
+    Assignment, ConflictAction, ExecuteAs, ExplainOptions, Given, Insert, InsertSource,
+    InsertValue, Merge, MergeAction, Statement, WithStatement,
 };
 use sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins};
 use storage::Snapshot;
 use types::grant::Privilege;
 use types::interval::Interval;
 use types::opaque::OpaqueValue;
-use types::schema::{Column, Table};
+use types::schema::{Column, Role, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
-use super::accounts::every_user;
 use super::accounts::execute_as::highest_param;
 use super::context::{Context, Planner, may_act_as};
+use super::owners::add_owner;
 use super::writes::with::{self, Step};
 use super::writes::{delete, insert, insert_returning, merge, update, view_writes};
 
@@ -87,21 +87,7 @@ impl Planner {
         given: &[GivenType],
     ) -> Result<Description> {
         if let Statement::ExecuteAs(execute) = statement {
-            // The value of a parameter is not known yet. Use the caller, because the description is
-            // the same for all users.
-            let user = match &execute.user {
-                Given::Value(user) => user.as_str(),
-                Given::Param(_) => session.user,
-            };
-            may_act_as(self, &*read, session, user)?;
-            let session = Session {
-                effective_user: user,
-                ignores_policies: execute.ignores_policies,
-                ..*session
-            };
-            let inner = &execute.statement;
-            let given = &given[..given.len().min(highest_param(inner)?)];
-            let described = Box::pin(self.describe(read, inner, &session, given)).await;
+            let described = self.describe_as(read, execute, session, given).await;
             return described.map(|described| described.with_given(statement));
         }
         let user_types = UserTypes::new(&read, self.engine.catalog());
@@ -116,10 +102,10 @@ impl Planner {
             in_transaction: false,
         };
         if let Statement::EveryUser(every) = statement {
-            context.require(types::schema::Role::Dba, statement.kind())?;
+            context.require(Role::Dba, statement.kind())?;
             let inner = self.describe(context.read, &every.statement, session, given);
             let mut described = Box::pin(inner).await?;
-            described.columns.iter_mut().for_each(every_user::add_owner);
+            described.columns.iter_mut().for_each(add_owner);
             return Ok(described);
         }
         let mut found = Params {
@@ -192,6 +178,30 @@ impl Planner {
                 Ok(described.with_given(statement))
             }
         }
+    }
+
+    async fn describe_as(
+        &self,
+        read: Arc<dyn Snapshot>,
+        execute: &ExecuteAs,
+        session: &Session<'_>,
+        given: &[GivenType],
+    ) -> Result<Description> {
+        // The value of a parameter is not known yet. Use the caller, because the description is
+        // the same for all users.
+        let user = match &execute.user {
+            Given::Value(user) => user.as_str(),
+            Given::Param(_) => session.user,
+        };
+        may_act_as(self, &*read, session, user)?;
+        let session = Session {
+            effective_user: user,
+            ignores_policies: execute.ignores_policies,
+            ..*session
+        };
+        let inner = &execute.statement;
+        let given = &given[..given.len().min(highest_param(inner)?)];
+        Box::pin(self.describe(read, inner, &session, given)).await
     }
 
     /// Finds the types of a statement's parameters, and returns the columns of its result.

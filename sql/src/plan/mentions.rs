@@ -10,8 +10,8 @@ use sql_syntax::statement::{
 };
 use sql_syntax::visitors::visit;
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, TableFactor, Visit, Visitor,
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select,
+    SelectItem, SelectItemQualifiedWildcardKind, TableFactor, Visit, Visitor,
 };
 
 /// Returns all tables that a statement mentions, also in subqueries.
@@ -34,9 +34,35 @@ pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
 pub(super) struct Mentions {
     /// The tables, except those that WITH defines.
     pub tables: Vec<Mention>,
-    /// The names of columns and whole rows. `None` while they are not collected.
-    names: Option<BTreeSet<String>>,
-    with: BTreeSet<String>,
+    /// The names of columns and whole rows, each with its qualifier. `None` unless they are
+    /// collected.
+    names: Option<BTreeSet<(Place, String, Option<String>)>>,
+    /// The place that is being visited.
+    place: Place,
+    /// The WITH clauses around that place, with the innermost one last.
+    scopes: Vec<Scope>,
+    /// True if the next SELECT is that of EXISTS, whose columns nobody reads.
+    is_in_exists: bool,
+}
+
+/// The part of a statement in which a name stands.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Place {
+    /// One from which all changes can get their values.
+    #[default]
+    Source,
+    /// The new value of this column in an UPDATE.
+    Value(String),
+    /// The WHERE of an UPDATE.
+    Condition,
+}
+
+/// The names that a WITH clause defines.
+struct Scope {
+    names: Vec<String>,
+    /// Number of the names that are defined at the current place. The queries of the clause are
+    /// visited first, and each sees only the earlier ones.
+    visible: usize,
 }
 
 /// One place at which a statement names a table.
@@ -48,6 +74,8 @@ pub(super) struct Mention {
     pub is_read: bool,
     /// The columns that the statement assigns, or none if it adds rows. `None` if it does neither.
     pub written: Option<Vec<String>>,
+    /// The columns that are NULL in all rows which the statement updates.
+    pub nulls: Vec<String>,
 }
 
 impl Mentions {
@@ -60,10 +88,13 @@ impl Mentions {
         mentions
     }
 
-    /// Returns true if a column of this table may decide what the statement writes elsewhere.
-    pub fn uses(&self, table: &Mention, column: &str) -> bool {
-        let mut names = self.names.iter();
-        names.any(|names| names.contains(column) || names.contains(&table.called))
+    /// Returns true if a place may read this column of a table.
+    pub fn uses(&self, place: &Place, table: &Mention, column: &str) -> bool {
+        let has = |name: &str, qualifier: Option<&String>| {
+            let name = (place.clone(), name.to_owned(), qualifier.cloned());
+            self.names.as_ref().is_some_and(|all| all.contains(&name))
+        };
+        has(column, None) || has(column, Some(&table.called)) || has(&table.called, None)
     }
 
     /// `is_part` is true in a WITH clause, where later parts read the rows of RETURNING.
@@ -93,12 +124,20 @@ impl Mentions {
             Statement::Update(update) => {
                 let set = update.assignments.as_slice();
                 let called = self.add(&update.table, update.alias.as_ref(), true, Some(set));
-                self.assignments(set);
-                self.part(&update.from);
-                match set {
-                    [only] => self.without(&only.column, |of| of.part(&update.selection)),
-                    _ => self.part(&update.selection),
+                if let Some((table, condition)) =
+                    self.tables.last_mut().zip(update.selection.as_ref())
+                {
+                    table.nulls = nulls(condition);
                 }
+                for Assignment { column, value } in set {
+                    self.place = Place::Value(column.clone());
+                    self.value(value);
+                }
+                self.place = Place::Source;
+                self.part(&update.from);
+                self.place = Place::Condition;
+                self.part(&update.selection);
+                self.place = Place::Source;
                 self.returning(&update.returning, called, is_part);
             }
             Statement::Delete(delete) => {
@@ -123,17 +162,30 @@ impl Mentions {
                 }
             }
             Statement::With(with) => {
-                let parts = with.parts.iter().map(|part| (&part.statement, true));
-                for (part, is_part) in parts.chain([(&with.statement, is_part)]) {
-                    self.with.clear();
-                    self.statement(part, is_part);
+                let names = with.parts.iter().map(|part| part.name.clone()).collect();
+                self.enter(names, with.is_recursive);
+                for part in &with.parts {
+                    // The queries in a part do not end it.
+                    self.enter(Vec::new(), false);
+                    self.statement(&part.statement, true);
+                    self.leave();
                 }
-                let is_part = |table: &QualifiedName| {
-                    table.namespace.is_none() && with.parts.iter().any(|of| of.name == table.name)
-                };
-                self.tables.retain(|table| !is_part(&table.name));
+                self.statement(&with.statement, is_part);
+                self.leave();
             }
             _ => {}
+        }
+    }
+
+    fn enter(&mut self, names: Vec<String>, is_recursive: bool) {
+        let visible = if is_recursive { names.len() } else { 0 };
+        self.scopes.push(Scope { names, visible });
+    }
+
+    fn leave(&mut self) {
+        self.scopes.pop();
+        if let Some(outer) = self.scopes.last_mut() {
+            outer.visible += 1;
         }
     }
 
@@ -151,27 +203,23 @@ impl Mentions {
             called: called.clone(),
             is_read,
             written: written.map(|all| all.iter().map(|set| set.column.clone()).collect()),
+            nulls: Vec::new(),
         });
         called
     }
 
     fn name(&mut self, name: impl FnOnce() -> Option<String>) {
+        self.qualified_name(|| Some((name()?, None)));
+    }
+
+    fn qualified_name(&mut self, name: impl FnOnce() -> Option<(String, Option<String>)>) {
         if let Some(names) = &mut self.names {
-            names.extend(name());
+            names.extend(name().map(|(name, of)| (self.place.clone(), name, of)));
         }
     }
 
     fn part(&mut self, node: &impl Visit) {
         let ControlFlow::Continue(()) = visit(node, self);
-    }
-
-    /// Visits a part in which a column decides only its own new value.
-    fn without(&mut self, column: &str, visit: impl FnOnce(&mut Mentions)) {
-        let is_new = self.names.as_ref().is_some_and(|of| !of.contains(column));
-        visit(self);
-        if let Some(names) = self.names.as_mut().filter(|_| is_new) {
-            names.remove(column);
-        }
     }
 
     fn value(&mut self, value: &InsertValue) {
@@ -190,7 +238,7 @@ impl Mentions {
 
     fn assignments(&mut self, assignments: &[Assignment]) {
         for set in assignments {
-            self.without(&set.column, |of| of.value(&set.value));
+            self.value(&set.value);
         }
     }
 
@@ -216,18 +264,45 @@ impl Mentions {
     }
 }
 
+/// Returns the columns that a condition requires to be NULL.
+fn nulls(condition: &Expr) -> Vec<String> {
+    let (mut found, mut pending) = (Vec::new(), vec![condition]);
+    while let Some(part) = pending.pop() {
+        match part {
+            Expr::Nested(inner) => pending.push(inner),
+            Expr::BinaryOp { left, op, right } if *op == BinaryOperator::And => {
+                pending.extend([&**left, &**right]);
+            }
+            Expr::IsNull(operand) if let Expr::Identifier(name) = &**operand => {
+                found.push(fold(name))
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
 impl Visitor for Mentions {
     type Break = Infallible;
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
-        for table in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.with.insert(fold(&table.alias.name));
-        }
+        let tables = query.with.iter().flat_map(|with| &with.cte_tables);
+        let is_recursive = query.with.as_ref().is_some_and(|with| with.recursive);
+        self.enter(
+            tables.map(|of| fold(&of.alias.name)).collect(),
+            is_recursive,
+        );
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _query: &Query) -> ControlFlow<Infallible> {
+        self.leave();
         ControlFlow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Infallible> {
-        if self.names.is_some() && self.has_wildcard(&select.projection) {
+        let is_read = !std::mem::take(&mut self.is_in_exists);
+        if is_read && self.names.is_some() && self.has_wildcard(&select.projection) {
             let mut from = Mentions::default();
             from.part(&select.from);
             for table in from.tables {
@@ -240,7 +315,10 @@ impl Visitor for Mentions {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
         match expr {
             Expr::Identifier(name) => self.name(|| Some(fold(name))),
-            Expr::CompoundIdentifier(parts) => self.name(|| parts.last().map(fold)),
+            Expr::CompoundIdentifier(parts) if let [.., table, name] = parts.as_slice() => {
+                self.qualified_name(|| Some((fold(name), Some(fold(table)))));
+            }
+            Expr::Exists { subquery, .. } => self.is_in_exists = subquery.with.is_none(),
             Expr::QualifiedWildcard(table, _) => self.name(|| last_part(table)),
             Expr::Function(call) if let FunctionArguments::List(list) = &call.args => {
                 for argument in &list.args {
@@ -268,7 +346,8 @@ impl Visitor for Mentions {
         let mut parts = relation.0.iter().rev().filter_map(|part| part.as_ident());
         let name = parts.next().map(fold).unwrap_or_default();
         let namespace = parts.next().map(fold);
-        if namespace.is_none() && self.with.contains(&name) {
+        let defines = |scope: &Scope| scope.names.iter().take(scope.visible).any(|of| *of == name);
+        if namespace.is_none() && self.scopes.iter().any(defines) {
             return ControlFlow::Continue(());
         }
         let other = alias.as_ref().map(|alias| fold(&alias.name));

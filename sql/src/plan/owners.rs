@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sql_catalog::answer::ResultColumn;
 use sql_catalog::failure::Result;
 use sql_catalog::unexpected::{Reason, Unexpected};
 use sql_catalog::work;
@@ -11,6 +12,7 @@ use storage::keys::rows as keys;
 use storage::{Direction, KeyRange, Read, purges};
 use types::ids::ColumnId;
 use types::schema::Table;
+use types::value::DataType;
 
 use super::context::Context;
 
@@ -89,4 +91,12 @@ fn next_in(read: &dyn Read, table: &Table, after: &str) -> storage::Result<Optio
         what: format!("the key of a row of {}", table.qualified_name()),
     })?;
     Ok(owner)
+}
+
+/// Turns the columns of one owner's result into those of EXECUTE AS EVERY USER.
+pub(super) fn add_owner(columns: &mut Vec<ResultColumn>) {
+    for column in &mut *columns {
+        column.flags.retain(|flag| *flag != "pk");
+    }
+    columns.insert(0, ResultColumn::new("_owner", DataType::Text));
 }

@@ -7,25 +7,47 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, TableId};
+use crate::schema::{Column, Table};
 
 /// Maximum number of copies that a session remembers. Beyond: it forgets the oldest one.
 pub const COPIES_MAX: usize = 256;
 /// Maximum number of owners that one copy names. Beyond: it counts as a copy for all owners.
 pub const COPY_OWNERS_MAX: usize = 1_000;
 
-/// A write whose values depend on columns of a table with owners.
+/// A part of a write whose values depend on columns of a table with owners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copied {
     /// The table that was read.
     pub table: TableId,
     /// Its columns that were read.
-    pub columns: Vec<ColumnId>,
+    pub columns: Vec<NamedColumn>,
     /// The table that was written.
     pub into: TableId,
-    /// The names of its columns that were assigned. Empty for new rows.
-    pub assigned: Vec<String>,
+    /// Its column that was assigned. `None` for new rows.
+    pub assigned: Option<NamedColumn>,
+    /// True if the columns have only selected the rows of an UPDATE.
+    pub is_condition: bool,
+    /// True if the UPDATE has only changed rows in which the assigned column was NULL.
+    pub fills_nulls: bool,
     /// The owners whose rows were read.
     pub owners: Owners,
+}
+
+/// The id and the name of a column. RENAME keeps the id, and a change of the type keeps the name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedColumn(pub ColumnId, pub String);
+
+impl NamedColumn {
+    /// Returns the id and the name of a column.
+    pub fn of(column: &Column) -> NamedColumn {
+        NamedColumn(column.id, column.name.clone())
+    }
+
+    /// Returns the position of the column in a later definition of its table.
+    pub fn position(&self, table: &Table) -> Option<usize> {
+        let by_id = table.columns.iter().position(|of| of.id == self.0);
+        by_id.or_else(|| table.columns.iter().position(|of| of.name == self.1))
+    }
 }
 
 /// The owners for whom a statement has run.
@@ -41,16 +63,15 @@ pub enum Owners {
 }
 
 impl Copied {
-    /// Returns true if both write the same columns of the same table.
-    pub fn has_target_of(&self, other: &Copied) -> bool {
-        (self.into, &self.assigned) == (other.into, &other.assigned)
-    }
-
+    /// Returns true if both differ at most in the owners that they name.
     fn is_like(&self, other: &Copied) -> bool {
-        let is_plain = |copy: &Copied| matches!(copy.owners, Owners::Caller(_));
-        (self.table, &self.columns, is_plain(self))
-            == (other.table, &other.columns, is_plain(other))
-            && self.has_target_of(other)
+        let kind = |of: &Copied| {
+            let is_plain = matches!(of.owners, Owners::Caller(_));
+            (of.table, of.into, of.is_condition, of.fills_nulls, is_plain)
+        };
+        kind(self) == kind(other)
+            && self.columns == other.columns
+            && self.assigned == other.assigned
     }
 }
 
@@ -88,9 +109,11 @@ mod tests {
     fn copy(table: TableId, owners: Owners) -> Copied {
         Copied {
             table,
-            columns: vec![1],
+            columns: vec![NamedColumn(1, "a".into())],
             into: 9,
-            assigned: Vec::new(),
+            assigned: None,
+            is_condition: false,
+            fills_nulls: false,
             owners,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::copies::Copied;
+use crate::copies::{Copied, NamedColumn};
 use crate::error::Subject;
 use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
@@ -113,8 +113,8 @@ pub struct EveryUser {
     pub settings: BTreeMap<String, String>,
     /// The session's time zone. `None` for UTC.
     pub time_zone: Option<String>,
-    /// The tables whose owners count.
-    pub tables: Vec<TableId>,
+    /// The tables whose owners count, with the columns that they had at the start.
+    pub tables: Vec<(TableId, Vec<NamedColumn>)>,
     /// The columns that the statement copies.
     pub copies: Vec<Copied>,
     /// Number of owners that have committed.

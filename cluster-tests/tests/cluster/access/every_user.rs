@@ -59,11 +59,12 @@ async fn it_has_the_rights_of_its_dba_and_writes_only_the_owners_rows() {
     let users = Vec::from_iter(changes.messages().iter().map(|of| &of["user"]));
     assert_eq!(users, ["ann", "ann", "bob", "cy"]);
 
-    let empty = "EXECUTE AS EVERY USER (SELECT title FROM app.copy)";
+    let empty = "EXECUTE AS EVERY USER (SELECT 1 / count(*) FROM app.copy)";
     let reply = dba.sql(empty).await;
     assert_eq!(reply.results()[0]["schema"][0]["name"], "_owner");
     assert_eq!(reply.rows().len(), 0);
-    dba.ok("EXECUTE AS EVERY USER (INSERT INTO app.copy SELECT max(title) FROM app.t)")
+    dba.ok("USE app; EXECUTE AS EVERY USER (
+        WITH t AS (SELECT max(title) FROM t) INSERT INTO copy SELECT * FROM t)")
         .await;
     let copies = dba.cells("EXECUTE AS EVERY USER (SELECT * FROM app.copy)");
     let expected = json!([["ann", "2", "ann"], ["bob", "x", "bob"], ["cy", "4", "cy"]]);
@@ -98,10 +99,7 @@ async fn it_has_the_rights_of_its_dba_and_writes_only_the_owners_rows() {
     assert_eq!(dba.cells(SUMS).await, sums);
     let lines = "SELECT actor_user_id, target FROM system.audit_log
                  WHERE action = 'EXECUTE AS EVERY USER' AND details = 'INSERT' AND target LIKE '%copy%'";
-    assert_eq!(
-        admin.cells(lines).await,
-        json!([["dba", "app.copy, app.t"]])
-    );
+    assert_eq!(admin.cells(lines).await, json!([["dba", "t, copy"]]));
 }
 
 #[tokio::test]
@@ -201,4 +199,20 @@ async fn many_owners_and_a_large_one_need_several_rounds() {
     session.batch_execute("COMMIT").await.unwrap();
     let others = "EXECUTE AS EVERY USER (SELECT n FROM app.t WHERE n <> 2)";
     assert_eq!(session.execute(others, &[]).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn no_stored_response_has_the_rows_of_a_purged_owner() {
+    let (cluster, admin) = notes(1).await;
+    let query = "EXECUTE AS EVERY USER (SELECT title FROM app.t)";
+    let in_transaction = format!("BEGIN; {query}; UPDATE app.t SET n = 1; COMMIT");
+    for is_purged in [false, true] {
+        for (key, sql) in [("alone", query), ("with others", &in_transaction)] {
+            let once = [("Idempotency-Key", key)];
+            let reply = admin.sql_on(&cluster.urls()[0], sql, &once).await;
+            let results = json!(reply.results()).to_string();
+            assert_eq!(results.contains("bob"), !is_purged, "{reply:?}");
+        }
+        admin.ok("DROP USER bob PURGE").await;
+    }
 }

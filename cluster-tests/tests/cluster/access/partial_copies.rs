@@ -16,7 +16,19 @@ const DROP: &str = "ALTER TABLE app.t DROP COLUMN title";
 const WAY: &str = "EXECUTE AS EVERY USER";
 
 /// Statements after which the last one would lose data. `{copy}` and `{drop}` are the constants.
-const REFUSED: [&str; 13] = [
+const REFUSED: &[&str] = &[
+    "UPDATE app.other o SET title = t.title FROM app.t WHERE t.id = o.id; {drop}",
+    "UPDATE app.other SET title = (SELECT max(title) FROM app.t); {drop}",
+    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {drop}",
+    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET new = '' WHERE title IS NULL); {drop}",
+    "{copy} WHERE new IS NULL; {drop}",
+    "{copy}; ALTER TABLE app.t ALTER title TYPE JSONB USING to_jsonb(title); {drop}",
+    "{copy}; ALTER TABLE app.t DROP title, ADD title INT",
+    "{copy}; ALTER TABLE app.t RENAME title TO old; ALTER TABLE app.t RENAME new TO title;
+     ALTER TABLE app.t DROP old",
+    "WITH t AS (SELECT * FROM t) INSERT INTO other SELECT * FROM t; DROP TABLE t",
+    "INSERT INTO other WITH t AS (SELECT * FROM t) SELECT * FROM t; DROP TABLE t",
+    "CREATE TABLE tmp AS SELECT * FROM t; INSERT INTO other SELECT * FROM tmp; DROP TABLE tmp, t",
     "{copy}; {drop}",
     "UPDATE app.t SET new = 'long' WHERE length(title) > 0; {drop}",
     "UPDATE app.t SET new = (SELECT to_jsonb(x)::text FROM app.t x LIMIT 1); {drop}",
@@ -35,7 +47,12 @@ const REFUSED: [&str; 13] = [
 ];
 
 /// Statements that lose nothing by mistake, and that releases have accepted.
-const ACCEPTED: [&str; 12] = [
+const ACCEPTED: &[&str] = &[
+    "INSERT INTO other SELECT * FROM t; DROP TABLE other; DROP TABLE t",
+    "{copy}; ALTER TABLE t DROP new; {drop}",
+    "UPDATE t SET title = new, unused = 'a' WHERE title = ''; {drop}",
+    "UPDATE other o SET new = o.title WHERE EXISTS (SELECT * FROM t); {drop}",
+    "EXECUTE AS EVERY USER (UPDATE t SET new = 'done'); {copy} WHERE new IS NULL; {drop}",
     "{drop}",
     "UPDATE app.t SET new = 'a' RETURNING *; {drop}",
     "UPDATE app.t SET title = title || '!' WHERE title <> ''; {drop}",
@@ -45,7 +62,7 @@ const ACCEPTED: [&str; 12] = [
     "{copy}; ALTER TABLE app.t DROP new; DROP TABLE app.t",
     "{copy}; ALTER TABLE app.t ALTER title TYPE INT USING length(title)",
     "EXECUTE AS USER 'bob' ({copy}); {copy}; EXECUTE AS USER 'ann' ({copy}); {drop}",
-    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {drop}",
+    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET new = title); {drop}",
     "INSERT INTO app.other SELECT * FROM app.t; DROP NAMESPACE app CASCADE",
     "INSERT INTO app.other (id) SELECT count(*) FROM app.t; DROP TABLE app.t",
 ];
@@ -64,10 +81,12 @@ async fn only_the_drop_of_a_partial_copy_is_refused() {
     let cluster = Cluster::start(1).await;
     let admin = cluster.root().await;
     for (begin, end) in [("", ""), ("BEGIN;", "; COMMIT")] {
-        for (cases, is_refused) in [(&REFUSED[..], true), (&ACCEPTED[..], false)] {
+        for (cases, is_refused) in [(REFUSED, true), (ACCEPTED, false)] {
             for case in cases {
                 admin.ok(SETUP).await;
-                let reply = admin.sql(&format!("{begin} {} {end}", text(case))).await;
+                let reply = admin
+                    .sql(&format!("USE app; {begin} {} {end}", text(case)))
+                    .await;
                 let error = reply.body["error"]["message"].as_str();
                 let names_way = error.map(|of| of.starts_with("cannot drop") && of.contains(WAY));
                 assert_eq!(names_way, is_refused.then_some(true), "{case}: {reply:?}");

@@ -172,7 +172,7 @@ themes! {
     sources: 300,
     tables: 80,
     objects: 100,
-    owners: 40,
+    owners: 25,
 }
 
 /// Version 12 of apply has these faults, and old entries keep their meaning.

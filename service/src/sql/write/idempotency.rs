@@ -33,8 +33,16 @@ impl Committer<'_, '_> {
         if matches!(self.cx.statements.get(last), Some(Statement::Wait(_))) {
             return None;
         }
+        // PURGE would not find one owner's rows in the result of a query for all.
+        let is_of_all =
+            |of: &Statement| matches!(of, Statement::EveryUser(every) if every.is_query());
+        let unit = self.cx.statements.iter().take(last + 1).rev();
+        let has_all = unit.take(results.len()).any(is_of_all);
+        if has_all && results.len() == 1 {
+            return None;
+        }
         let answer = render::stored(results);
-        let fits = self.may_store(answer.len());
+        let fits = !has_all && self.may_store(answer.len());
         Some(Idempotency {
             key,
             ordinal: u32::try_from(last).unwrap_or(u32::MAX),

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::answer::{Answer, ResultColumn, Rows};
+use sql_catalog::answer::{Answer, Rows};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::rounds::{OwnersStep, Pass, Progress, Round, Rounds};
 use sql_catalog::session::Session;
@@ -24,18 +24,16 @@ use super::execute_as::highest_param;
 use crate::limits::{ROUND_BYTES, ROUND_OWNERS, ROUND_ROWS};
 use crate::plan::context::{Context, may_act_as};
 use crate::plan::copies;
+use crate::plan::describe::GivenType;
 use crate::plan::draft::{Draft, MAX_BYTES, Plan};
-use crate::plan::jobs::every_user::{self as job, answer, is_of_statement};
+use crate::plan::jobs::every_user::{self as job, answer};
 use crate::plan::mentions::tables_of;
-use crate::plan::owners::{base_tables, next_owner};
+use crate::plan::owners::{add_owner, base_tables, next_owner};
 use crate::plan::rows::references::Enforcer;
 use crate::plan::unchanged::table_unchanged;
 use crate::plan::writes::rounds;
 
 const KIND: &str = "EXECUTE AS EVERY USER";
-
-/// The first column in the result of a query.
-const OWNER_COLUMN: &str = "_owner";
 
 /// A name that no owner can have.
 const NOBODY: &str = "\u{1}";
@@ -84,14 +82,6 @@ pub(in crate::plan) fn audit(session: &Session<'_>, every: &EveryUser) -> Result
     Ok(draft.into_plan(Answer::done(""))?.commands.pop())
 }
 
-/// Turns the columns of one owner's result into those of the whole result.
-pub(in crate::plan) fn add_owner(columns: &mut Vec<ResultColumn>) {
-    for column in &mut *columns {
-        column.flags.retain(|flag| *flag != "pk");
-    }
-    columns.insert(0, ResultColumn::new(OWNER_COLUMN, DataType::Text));
-}
-
 fn names(every: &EveryUser) -> String {
     let tables = tables_of(&every.statement);
     Vec::from_iter(tables.iter().map(ToString::to_string)).join(", ")
@@ -122,6 +112,13 @@ fn tables(context: &Context<'_>, every: &EveryUser) -> Result<Vec<Arc<Table>>> {
         return Err(Error::new(ErrorCode::InvalidSql, message).into());
     }
     Ok(tables)
+}
+
+/// Returns true for an error that an owner with other rows may not get.
+fn is_of_rows(error: &Error) -> bool {
+    let classes = ["21", "22", "23", "44", "P0"];
+    let state = error.state.as_str();
+    classes.iter().any(|class| state.starts_with(class))
 }
 
 impl Task<'_> {
@@ -172,30 +169,34 @@ impl Task<'_> {
     async fn try_out(&self) -> Result<Option<Plan>> {
         let read = Arc::clone(&self.context.read);
         match self.plan_as(NOBODY, read, None).await {
-            Err(Failure::Refused(error)) if !is_of_statement(&error) => Ok(None),
+            Err(Failure::Refused(error)) if is_of_rows(&error) => Ok(None),
             planned => Ok(Some(planned?).filter(Plan::waits)),
         }
     }
 
     async fn query(&self) -> Result<Plan> {
-        let mut all = Rows::default();
-        let mut next = self.next_owner("")?;
-        loop {
-            // Without owners, the result still has its columns.
-            let owner = next.as_deref().unwrap_or(NOBODY);
-            let plan = self.plan_as(owner, Arc::clone(&self.context.read), None);
+        let (context, mut all, mut after) = (self.context, Rows::default(), String::new());
+        while let Some(owner) = self.next_owner(&after)? {
+            let plan = self.plan_as(&owner, Arc::clone(&context.read), None);
             if let Answer::Rows(Rows { columns, rows }) = plan.await?.answer {
                 all.columns = columns;
-                for mut row in rows.into_iter().filter(|_| next.is_some()) {
+                for mut row in rows {
                     work::step(1)?;
-                    row.insert(0, Value::Text(owner.to_owned()));
+                    row.insert(0, Value::Text(owner.clone()));
                     all.rows.push(row);
                 }
             }
-            next = self.next_owner(owner)?.filter(|_| next.is_some());
-            if next.is_none() {
-                break;
-            }
+            after = owner;
+        }
+        if after.is_empty() {
+            let given = context.params.iter().map(|param| GivenType {
+                data_type: param.value.data_type().filter(|of| *of != DataType::Text),
+                declared: param.declared.clone(),
+            });
+            let (given, read) = (Vec::from_iter(given), context.for_query());
+            let (planner, statement) = (context.planner, &self.every.statement);
+            let described = planner.describe(read, statement, &context.session, &given);
+            all.columns = Box::pin(described).await?.columns.unwrap_or_default();
         }
         add_owner(&mut all.columns);
         Ok(Plan::nothing(Answer::Rows(all)))

@@ -14,8 +14,8 @@ use sql_catalog::session::Param;
 use sql_functions::time_zone;
 use sql_syntax::statement;
 use storage::Read;
-use types::copies::Copied;
-use types::ids::{JobId, WallTimeUs};
+use types::copies::{Copied, NamedColumn};
+use types::ids::{JobId, TableId, WallTimeUs};
 use types::job::{EveryUser, Job, JobState, JobWork};
 use types::schema::Table;
 use types::{Error, ErrorCode, Feature, SqlState, row};
@@ -27,7 +27,7 @@ use crate::plan::jobs;
 use crate::plan::owners::next_owner;
 
 /// Returns true for an error that every owner would get, such as an unknown column.
-pub(in crate::plan) fn is_of_statement(error: &Error) -> bool {
+fn is_of_statement(error: &Error) -> bool {
     let classes = ["0A", "28", "3F", "42"];
     let state = error.state.as_str();
     classes.iter().any(|class| state.starts_with(class))
@@ -55,6 +55,7 @@ pub(in crate::plan) fn start(
 ) -> Result<Plan> {
     let (session, params) = (&context.session, context.params);
     let declared = |param: &Param| param.declared.as_deref().map(str::to_owned);
+    let columns = |table: &Table| table.columns.iter().map(NamedColumn::of).collect();
     let work = EveryUser {
         // The text can end with a comment.
         text: format!("EXECUTE AS EVERY USER ({}\n)", every.text),
@@ -68,7 +69,10 @@ pub(in crate::plan) fn start(
             .map(|of| (**of).clone())
             .unwrap_or_default(),
         time_zone: time_zone::name_for_job(),
-        tables: tables.iter().map(|table| table.id).collect(),
+        tables: tables
+            .iter()
+            .map(|table| (table.id, columns(table)))
+            .collect(),
         copies,
         owners_done: 0,
         failed: Vec::new(),
@@ -84,7 +88,7 @@ pub(in crate::plan) fn start(
     }
     let mut draft = Draft::default();
     draft.require(Feature::EveryUser);
-    let (table, work) = (work.tables[0], JobWork::EveryUser(Box::new(work)));
+    let (table, work) = (work.tables[0].0, JobWork::EveryUser(Box::new(work)));
     jobs::start_on(context, &mut draft, table, title, work)?;
     Ok(draft.into_plan(Answer::done(""))?)
 }
@@ -129,14 +133,21 @@ pub(in crate::plan) fn load(
     let found = found.filter(|found| found.record.is_running());
     let found = found.ok_or_else(tables_changed)?;
     let (work, progress) = progress(&found.record).ok_or_else(tables_changed)?;
-    if !tables.iter().map(|table| &table.id).eq(&work.tables) {
+    // A name in the statement must mean the same for all owners.
+    let is_same = |(table, (id, columns)): (&Arc<Table>, &(TableId, Vec<NamedColumn>))| {
+        let is_kept = |NamedColumn(id, name): &NamedColumn| {
+            table.column_named(name).is_none_or(|now| now.id == *id)
+        };
+        table.id == *id && columns.iter().all(is_kept)
+    };
+    if tables.len() != work.tables.len() || !tables.iter().zip(&work.tables).all(is_same) {
         return Err(tables_changed().into());
     }
     Ok((found, progress))
 }
 
 fn tables_changed() -> Error {
-    let message = "a table of the statement was dropped or replaced while it was running";
+    let message = "a table or column of the statement was dropped or replaced while it was running";
     Error::new(ErrorCode::TableNotFound, message)
 }
 
@@ -223,7 +234,7 @@ impl Planner {
     /// Returns `None` if one of the tables was dropped.
     fn tables_of_job(&self, read: &dyn Read, work: &EveryUser) -> Result<Option<Vec<Arc<Table>>>> {
         let mut tables = Vec::new();
-        for id in &work.tables {
+        for (id, _) in &work.tables {
             let found = self.engine.catalog().table_by_id(read, *id)?;
             tables.push(found.map(|found| found.record));
         }

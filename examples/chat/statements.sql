@@ -43,3 +43,9 @@ ALLOW STATEMENT cancel AS CANCEL chat.questions KEY $1 FOR USER $2;
 ALLOW STATEMENT mark_stopped AS UPDATE chat.messages SET stopped = true WHERE id IN ($1);
 
 ALTER SYSTEM SET user_statements = 'listed';
+
+-- The rest is for rooms.sql.
+ALLOW STATEMENT create_room AS INSERT INTO chat.rooms (name, owner) VALUES ($1, $2);
+ALLOW STATEMENT add_member AS INSERT INTO chat.members (who, room) VALUES ($1, $2);
+ALLOW STATEMENT remove_member AS DELETE FROM chat.members WHERE who = $1 AND room = $2;
+ALLOW STATEMENT post AS INSERT INTO chat.posts (room, author, body) VALUES ($1, $2, $3);

@@ -13,11 +13,10 @@ use serde_json::json;
 use crate::postgres::clients::connect;
 use crate::transactions::open_transactions::Open;
 
-const EXAMPLE: [&str; 4] = [
+const EXAMPLE: [&str; 3] = [
     include_str!("../../../../examples/chat/schema.sql"),
     include_str!("../../../../examples/chat/rooms.sql"),
     include_str!("../../../../examples/chat/limits.sql"),
-    include_str!("../../../../examples/chat/room-limits.sql"),
 ];
 const SMALLER: &str = "
     CREATE USER TABLE chat.notes (id INT PRIMARY KEY, body TEXT);

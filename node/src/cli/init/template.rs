@@ -6,6 +6,9 @@ use super::manifest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// The line from which a file of the example is about rooms.
+const ROOMS: &str = "\n-- The rest is for rooms.sql.";
+
 macro_rules! example {
     ($($part:literal),+) => {
         include_str!(concat!("../../../../examples/chat/", $($part),+))
@@ -88,8 +91,12 @@ pub fn files(name: &str, language: Language) -> Vec<(&'static str, String)> {
         files.push(("requirements.txt", requirements));
     }
     let copies = DATABASE.iter().chain(PAGE).chain(worker);
-    files.extend(copies.map(|(path, text)| (*path, (*text).to_owned())));
+    files.extend(copies.map(|(path, text)| (*path, without_rooms(text).to_owned())));
     files
+}
+
+fn without_rooms(text: &str) -> &str {
+    text.split_once(ROOMS).map_or(text, |(before, _)| before)
 }
 
 /// Returns the lines that install and start a project. `DIST` stands for the directory of the

@@ -198,6 +198,12 @@ impl Sender {
                     }
                     true
                 }
+                // A background job has failed after a part of its work, and would say so again.
+                Some(Attempt::MaybeHappened(AttemptError::Server(error)))
+                    if error.status == 400 && !error.retryable =>
+                {
+                    return Err(AttemptError::Server(error).into_unknown());
+                }
                 Some(Attempt::MaybeHappened(failure))
                     if self.retries == Retries::BySender && !call.options.repeatable() =>
                 {

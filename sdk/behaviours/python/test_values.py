@@ -151,6 +151,21 @@ def test_an_error_has_its_reason(sent):
                 assert (each.code, each.reason) == ("VALUE_TOO_LARGE", sent.get("reason"))
 
 
+def test_a_partial_failure_is_not_repeated(root, ns):
+    root.sql("""CREATE USER TABLE t (n INT);
+        EXECUTE AS USER 'a' (INSERT INTO t VALUES (1));
+        EXECUTE AS USER 'b' (INSERT INTO t VALUES (0))""")
+    requests = []
+
+    def node(path, body, forward):
+        requests.extend([path] if b"EVERY" in body else [])
+        return forward()
+
+    with proxy(node) as url, Client(url, namespace=ns) as db, pytest.raises(duetdb.Error) as failed:
+        db.sql("EXECUTE AS EVERY USER (UPDATE t SET n = 2 / n)")
+    assert (len(requests), failed.value.maybe_applied) == (1, True)
+
+
 def test_half_a_character_is_explained(root, alice):
     half = "cut \ud83d"
 

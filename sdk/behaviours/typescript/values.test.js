@@ -82,6 +82,20 @@ describe("values", { concurrency: 3 }, () => {
     assert.deepEqual(rows, [old, old, { id: 2, n: 7n, large: 6n }]);
   });
 
+  test("a_partial_failure_is_not_repeated", async (t) => {
+    const { root, ns } = await setUp();
+    await root.sql(`CREATE USER TABLE t (n INT);
+      EXECUTE AS USER 'a' (INSERT INTO t VALUES (1));
+      EXECUTE AS USER 'b' (INSERT INTO t VALUES (0))`);
+    let requests = 0;
+    const { url } = await proxy(t, ({ body }) => {
+      if (body.includes("EVERY")) requests += 1;
+    });
+    const update = "EXECUTE AS EVERY USER (UPDATE t SET n = 2 / n)";
+    await assert.rejects(new Client(url, { namespace: ns }).sql(update), { maybeApplied: true });
+    assert.equal(requests, 1);
+  });
+
   test("an_older_node_leaves_the_types_to_the_table", async (t) => {
     const { root, ns } = await setUp();
     await root.sql(readFileSync(new URL("../types.sql", import.meta.url), "utf8"));

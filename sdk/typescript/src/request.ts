@@ -57,7 +57,11 @@ export function isOutage(error: unknown, { repeat }: RequestOptions = {}): boole
 
 function mayRepeat(request: RequestOptions, error: DuetError): boolean {
   if (request.repeat === "never") return false;
-  if (error.maybeApplied) return true;
+  if (error.maybeApplied) {
+    // Otherwise a background job has failed after a part of its work, and would say so again.
+    const isOfLogin = error instanceof AuthenticationError || error instanceof PermissionDenied;
+    return error.retryable || isOfLogin || error.code === "INTERNAL_ERROR";
+  }
   if (error instanceof WriteConflict) return request.repeat !== "unlessConflict";
   return isOutage(error, request);
 }

@@ -380,3 +380,20 @@ async fn a_column_is_dropped_only_after_a_copy_for_every_user() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_copy_that_fails_for_one_owner_keeps_its_column() {
+    let project = Project::new(1).await;
+    let setup = "CREATE USER TABLE public.p (old TEXT, new INT);
+        EXECUTE AS USER 'ann' (INSERT INTO public.p VALUES ('5'));
+        EXECUTE AS USER 'bob' (INSERT INTO public.p VALUES ('five'))";
+    project.root.ok(setup).await;
+    let file = "-- duet:no-transaction
+        EXECUTE AS EVERY USER (UPDATE p SET new = old::int);
+        ALTER TABLE p DROP COLUMN old;";
+    project.write("2.sql", file);
+    let parts = ["2.sql:2: ", "failed for \"bob\"", "statement 1 has failed"];
+    project.fails(&[], &parts).await;
+    let skips = ["--resume-at", "2"];
+    project.fails(&skips, &["cannot resume"]).await;
+}

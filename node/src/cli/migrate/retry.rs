@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::api::{SqlRequest, SqlResponse};
-use client::{Client, ErrorCode, RequestOptions};
+use client::{Client, ErrorCode, RequestOptions, UnknownCause};
 use ulid::Ulid;
 
 use crate::cli::error::is_temporary;
@@ -39,6 +39,10 @@ pub async fn send(
     loop {
         let error = match client.execute(&request, &options).await {
             Ok(answer) => return Ok(answer.body),
+            // The server knows that a job has failed, even if it has committed for some owners.
+            Err(client::Error::Unknown(UnknownCause::Server(error))) if error.status == 400 => {
+                return Err(client::Error::Refused(error));
+            }
             Err(error) if !is_temporary(&error) => return Err(error),
             Err(error) => error,
         };

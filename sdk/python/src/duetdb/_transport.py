@@ -308,7 +308,9 @@ def _may_repeat(request: Request, error: Error) -> bool:
     if request.repeat == "if_not_sent":
         return error.code == "NO_RESPONSE" and not error.maybe_applied
     if error.maybe_applied:
-        return True
+        # Otherwise a background job has failed after a part of its work, and would say so again.
+        is_of_login = isinstance(error, AuthenticationError | PermissionDenied)
+        return error.retryable or is_of_login or error.code == "INTERNAL_ERROR"
     if isinstance(error, WriteConflict):
         return request.repeat == "always"
     # A statement that was too slow would be too slow again.

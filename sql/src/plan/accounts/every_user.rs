@@ -118,7 +118,8 @@ fn tables(context: &Context<'_>, every: &EveryUser) -> Result<Vec<Arc<Table>>> {
 fn is_of_rows(error: &Error) -> bool {
     let classes = ["21", "22", "23", "44", "P0"];
     let state = error.state.as_str();
-    classes.iter().any(|class| state.starts_with(class))
+    // Statements that a table never allows have no state of their own.
+    error.state != SqlState::DataException && classes.iter().any(|class| state.starts_with(class))
 }
 
 impl Task<'_> {
@@ -151,7 +152,7 @@ impl Task<'_> {
                 ignores_policies: true,
                 is_for_all: true,
                 rounds: rounds.filter(|_| has_rounds),
-                // A job would not have the files of the request.
+                // A file has one owner.
                 uploads: None,
                 ..context.session
             },

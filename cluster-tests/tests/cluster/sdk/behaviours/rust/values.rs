@@ -114,3 +114,18 @@ async fn keys_read(app: &App) -> f64 {
     })
     .await
 }
+
+#[tokio::test]
+async fn a_partial_failure_is_not_repeated() {
+    let app = App::start(1).await;
+    let setup = "CREATE USER TABLE app.t (n INT);
+        EXECUTE AS USER 'a' (INSERT INTO app.t VALUES (1));
+        EXECUTE AS USER 'b' (INSERT INTO app.t VALUES (0))";
+    app.root.ok(setup).await;
+    let update = "EXECUTE AS EVERY USER (UPDATE app.t SET n = 2 / n)";
+    let error = app.cluster.client().sql(update).await.unwrap_err();
+    assert!(error.maybe_applied(), "{error}");
+    // The request has failed once, and up to two steps of its job.
+    let failures = app.cluster.metrics(0).await.sum("duet_sql_errors_total");
+    assert!((2.0..=3.0).contains(&failures), "{failures}");
+}

@@ -23,15 +23,13 @@ mod zones;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
-use sql_catalog::session::Param;
 use sql_catalog::unexpected::Reason;
 use storage::keys::catalog as keys;
 use types::command::{BuiltEntry, Command, CommandKind, Idempotency};
-use types::ids::{ColumnId, JobId, TableId, WallTimeUs};
+use types::ids::{JobId, TableId, WallTimeUs};
 use types::job::{Job, JobRequest, JobState, JobWork};
 use types::schema::Table;
-use types::value::Value;
-use types::{Error, ErrorCode, SqlState, row};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::{Draft, Plan, json};
@@ -175,13 +173,4 @@ pub fn attach_request(
     }
     step.record = json(&job).into();
     Ok(true)
-}
-
-/// Returns the parameters in the record of a job.
-fn params(encoded: &[u8]) -> types::Result<Vec<Param>> {
-    let fields: Vec<(ColumnId, Value)> = row::decode(encoded).map_err(|damaged| {
-        let message = format!("cannot decode the parameters of a background job: {damaged}");
-        Error::new(ErrorCode::InternalError, message)
-    })?;
-    Ok(fields.into_iter().map(|(_, value)| value.into()).collect())
 }

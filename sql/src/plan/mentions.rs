@@ -274,7 +274,7 @@ fn nulls(condition: &Expr) -> Vec<String> {
                 pending.extend([&**left, &**right]);
             }
             Expr::IsNull(operand) if let Expr::Identifier(name) = &**operand => {
-                found.push(fold(name))
+                found.push(fold(name));
             }
             _ => {}
         }

@@ -92,9 +92,12 @@ fn losses(context: &Context<'_>, statement: &Statement, plan: &Plan) -> Result<V
     Ok(losses)
 }
 
-fn drops(statement: &Statement, column: &str) -> bool {
-    let is_drop = |change: &TableChange| matches!(change, TableChange::Drop { column: name, .. } if name == column);
-    matches!(statement, Statement::AlterTable(alter) if alter.changes.iter().any(is_drop))
+fn drops(statement: &Statement, name: &str) -> bool {
+    let Statement::AlterTable(alter) = statement else {
+        return false;
+    };
+    let mut changes = alter.changes.iter();
+    changes.any(|change| matches!(change, TableChange::Drop { column, .. } if column == name))
 }
 
 /// Returns the table and the position of the column that a copy has written. Returns `None` if they

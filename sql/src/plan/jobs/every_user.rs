@@ -98,7 +98,7 @@ pub(in crate::plan) fn start(
 /// # Errors
 /// `INTERNAL_ERROR` if the record is damaged.
 pub fn every_user_params(work: &EveryUser) -> types::Result<Vec<Param>> {
-    let mut params = super::params(&work.params)?;
+    let mut params = super::rewrite::params(&work.params)?;
     for (param, declared) in params.iter_mut().zip(&work.param_types) {
         param.declared = declared.as_deref().map(Arc::from);
     }

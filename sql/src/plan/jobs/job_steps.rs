@@ -316,7 +316,7 @@ impl Planner {
                 let _zone = zone.transpose()?.map(|zone| zone.enter());
                 let session = rewrite::session(job, rewrite.role, table, (sequences, &types));
                 let context = Context {
-                    params: &super::params(&rewrite.params)?,
+                    params: &rewrite::params(&rewrite.params)?,
                     ..Context::new(self, read, session)
                 };
                 rewrite::step(&context, table, rewrite, next)

@@ -14,7 +14,7 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::rounds::Rounds;
 use sql_catalog::sequences::SequenceSession;
-use sql_catalog::session::Session;
+use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone;
 use sql_query::params::with_declared;
@@ -298,6 +298,15 @@ pub(super) fn session<'a>(
         types: Some(types),
         ..Session::new(&job.started_by, role, job.started_at)
     }
+}
+
+/// Returns the parameters in the record of a job.
+pub(super) fn params(encoded: &[u8]) -> types::Result<Vec<Param>> {
+    let fields: Vec<(ColumnId, Value)> = row::decode(encoded).map_err(|damaged| {
+        let message = format!("cannot decode the parameters of a background job: {damaged}");
+        Error::new(ErrorCode::InternalError, message)
+    })?;
+    Ok(fields.into_iter().map(|(_, value)| value.into()).collect())
 }
 
 /// Copies the next rows to their new keys.

@@ -256,9 +256,10 @@ impl InTransaction<'_, '_> {
             };
             return Err(CallFailure::new(ErrorCode::WriteConflict, message));
         }
-        if is_audited {
-            let is_line = |of: &Command| matches!(of.kind, Some(CommandKind::Audit(_)));
-            plan.commands.retain(|command| !is_line(command));
+        // The statement's own line follows those of the statement inside it.
+        let is_line = |of: &Command| matches!(of.kind, Some(CommandKind::Audit(_)));
+        if is_audited && let Some(own) = plan.commands.iter().rposition(is_line) {
+            plan.commands.remove(own);
         }
         let plan = self.write_ahead(open, plan).await?;
         if plan.has_effect() {

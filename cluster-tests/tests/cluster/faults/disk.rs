@@ -209,7 +209,8 @@ async fn dropped_and_cleared_data_is_freed_on_a_full_disk() {
         let total = text.lines().last()?.split_whitespace().next()?.parse().ok();
         total.filter(|_| output.status.success())
     };
-    let mut before = used().unwrap();
+    // `du` fails if the node removes a file meanwhile.
+    let mut before = wait::until("du succeeds", NOTICE_MAX, async || used()).await;
     for sql in ["CLEAR TOPIC d.events", "DROP TABLE d.rows CASCADE"] {
         root.ok(sql).await;
         before = wait::until(sql, NOTICE_MAX, async || {

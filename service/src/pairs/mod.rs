@@ -225,6 +225,25 @@ fn a_forgotten_expectation_is_found() {
     assert!(problem.starts_with("Queue"), "{problem}");
 }
 
+/// The plan that starts such a job writes none of the tables that the job relies on.
+#[test]
+fn a_job_for_every_user_starts_in_a_serial_order() {
+    let mut pairs = Pairs::new();
+    let cases = pairs.script.cases.clone();
+    let is_job = |case: &&Case| case.to_string().contains("EVERY USER (DELETE");
+    let job = cases.iter().find(is_job).unwrap();
+    let check = |other: &Case| {
+        pairs
+            .check(other, job)
+            .map_err(|why| format!("{other}: {why}"))
+    };
+    let drops = cases
+        .iter()
+        .filter(|case| case.to_string().contains("DROP"));
+    let failures: Vec<_> = drops.map(check).filter_map(Result::err).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
 #[test]
 fn write_skew_is_no_serial_order() {
     let mut pairs = Pairs::new();

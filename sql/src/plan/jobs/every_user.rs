@@ -88,6 +88,13 @@ pub(in crate::plan) fn start(
     }
     let mut draft = Draft::default();
     draft.require(Feature::EveryUser);
+    // The job keeps the names of the columns, and must not start on a table that is gone.
+    for table in tables {
+        let found = context
+            .catalog()
+            .table_by_id(context.snapshot(), table.id)?;
+        draft.expect(found.and_then(|found| found.unchanged()));
+    }
     let (table, work) = (work.tables[0].0, JobWork::EveryUser(Box::new(work)));
     jobs::start_on(context, &mut draft, table, title, work)?;
     Ok(draft.into_plan(Answer::done(""))?)

@@ -382,6 +382,30 @@ async fn a_column_is_dropped_only_after_a_copy_for_every_user() {
 }
 
 #[tokio::test]
+async fn a_plain_copy_in_an_earlier_run_keeps_its_column() {
+    let project = Project::new(1).await;
+    let table = "CREATE USER TABLE public.notes (id INT PRIMARY KEY, old TEXT, new TEXT)";
+    project.root.ok(table).await;
+    let ann = project.root.create("ann", "user").await;
+    ann.ok("INSERT INTO public.notes VALUES (1, 'kept')").await;
+    project.write("2.sql", "UPDATE notes SET new = old");
+    project.succeeds(&[]).await;
+    project.write("4.sql", "ALTER TABLE notes DROP COLUMN old");
+    project
+        .fails(&[], &["4.sql", "EVERY USER", "earlier files"])
+        .await;
+    project.write(
+        "3.sql",
+        "EXECUTE AS EVERY USER (UPDATE notes SET new = old)",
+    );
+    project.succeeds(&[]).await;
+    assert_eq!(
+        ann.cells("SELECT * FROM public.notes").await,
+        json!([[1, "kept"]])
+    );
+}
+
+#[tokio::test]
 async fn a_copy_that_fails_for_one_owner_keeps_its_column() {
     let project = Project::new(1).await;
     let setup = "CREATE USER TABLE public.p (old TEXT, new INT);

@@ -11,13 +11,15 @@ use crate::cli::error::CliError;
 /// one of several runs apply the next file, even if their files differ.
 ///
 /// Only a file without a transaction has a row before it is finished. `checksum` then covers the
-/// statements before `step`, and its `run` sets `seen_at` regularly.
+/// statements before `step`, and its `run` sets `seen_at` regularly. [`super::copies`] fills
+/// `copies`.
 const CREATE: &str = "\
     CREATE NAMESPACE IF NOT EXISTS duet;
     CREATE TABLE IF NOT EXISTS duet.migrations (
       position INT PRIMARY KEY, name TEXT NOT NULL UNIQUE, checksum TEXT NOT NULL,
       state TEXT NOT NULL DEFAULT 'applied' CHECK (state IN ('applied', 'running', 'failed')),
-      step INT, line INT, run TEXT NOT NULL DEFAULT '', seen_at TIMESTAMPTZ NOT NULL DEFAULT now()
+      step INT, line INT, run TEXT NOT NULL DEFAULT '', seen_at TIMESTAMPTZ NOT NULL DEFAULT now(),
+      copies TEXT
     ) WITH (ACCESS_LEVEL = 'DBA')";
 const READ: &str = "\
     SELECT position, name, checksum, state, step, line, run, seen_at

@@ -1,5 +1,6 @@
 //! `duet migrate`: applies the files of a directory to a cluster, each once and in order.
 
+mod copies;
 mod files;
 mod history;
 mod request;
@@ -145,7 +146,7 @@ async fn apply_file(
         return stepwise::apply(client, file, 0, (run, &claim)).await;
     }
     let request = Request::transaction(file, &insert("applied", file.checksum()));
-    let sent = request.send(client, Retries::Short).await;
+    let sent = request.send(client, Retries::Short, Some(run)).await;
     sent.map_err(|failure| failure.error)
 }
 
@@ -180,7 +181,7 @@ async fn resume_file(
         file.checksum()
     );
     let sent = Request::transaction(file, &finish)
-        .send(client, Retries::Short)
+        .send(client, Retries::Short, Some(run))
         .await;
     sent.map_err(|failure| failure.error)
 }
@@ -245,7 +246,7 @@ pub async fn seed(client: &Client, path: &Path) -> Result<(), CliError> {
     if !file.is_empty() {
         let record = format!("INSERT INTO duet.seeds VALUES ({})", literal(&file.name));
         let sent = Request::transaction(&file, &record)
-            .send(client, Retries::Short)
+            .send(client, Retries::Short, None)
             .await;
         sent.map_err(|failure| failure.error)?;
         announce(&file);

@@ -1,12 +1,13 @@
 //! Combines the statements of a file with those that record it, and finds errors in the file again.
 //!
 //! A file is always one request. The server then checks its syntax before anything runs, stops at
-//! the first error, and refuses to drop a column that the file has copied for only one user.
+//! the first error, and refuses to drop a column that a file has copied for only one user.
 
 use client::api::SqlResponse;
 use client::{Client, ErrorCode};
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 
+use super::copies;
 use super::files::{Migration, NO_TRANSACTION};
 use super::retry::{self, Retries};
 use crate::cli::error::CliError;
@@ -15,6 +16,8 @@ use crate::cli::terminal;
 
 /// SQLSTATE of a statement that cannot run inside a transaction.
 const ACTIVE_TRANSACTION: &str = "25001";
+/// SQLSTATE of a DROP that would lose rows which were not copied, among others.
+const WRONG_STATE: &str = "55000";
 
 /// The text of a request, in which each statement starts a line.
 pub struct Request<'a> {
@@ -74,8 +77,14 @@ impl<'a> Request<'a> {
         self.lines += sql.matches('\n').count() as u64 + 1;
     }
 
-    /// Sends the request and prints the server's notices.
-    pub async fn send(&self, client: &Client, retries: Retries) -> Result<(), Failure> {
+    /// Sends the request and prints the server's notices. `run` is the id in the file's record, if
+    /// the file is a migration.
+    pub async fn send(
+        &self,
+        client: &Client,
+        retries: Retries,
+        run: Option<&str>,
+    ) -> Result<(), Failure> {
         if self.parts.len() > STATEMENTS_MAX || self.text.len() > SQL_MAX_BYTES {
             let error = CliError::Migration(format!(
                 "{}: the file is too large for one request, which can have {STATEMENTS_MAX} \
@@ -88,12 +97,36 @@ impl<'a> Request<'a> {
                 is_certain: true,
             });
         }
-        let answer = retry::send(client, &self.text, retries).await;
-        let answer = answer.map_err(|error| Failure {
-            is_certain: !error.maybe_applied(),
-            error: self.locate(error),
+        let earlier = match run {
+            Some(_) => copies::read(client).await,
+            None => Ok(Vec::new()),
+        };
+        let earlier = earlier.map_err(|error| Failure {
+            error,
+            is_certain: true,
+        })?;
+        let mut all = earlier.clone();
+        let answer = retry::send_after(client, &self.text, retries, &mut all).await;
+        let answer = answer.map_err(|error| {
+            let may_be_earlier = !earlier.is_empty()
+                && matches!(&error, client::Error::Refused(refused)
+                    if refused.sqlstate.as_deref() == Some(WRONG_STATE));
+            let (is_certain, error) = (!error.maybe_applied(), self.locate(error));
+            let error = match may_be_earlier {
+                true => CliError::Migration(format!("{error}\n{}", copies::ADVICE)),
+                false => error,
+            };
+            Failure { error, is_certain }
         })?;
         self.print_notices(&answer);
+        if let Some(run) = run
+            && let Err(error) = copies::store(client, run, &answer, (&earlier, all)).await
+        {
+            let path = self.file.path.display();
+            terminal::progress(format_args!(
+                "{path}: its copies were not recorded: {error}"
+            ));
+        }
         Ok(())
     }
 

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use client::api::{SqlRequest, SqlResponse};
+use client::api::SqlResponse;
 use client::{Client, ErrorCode, RequestOptions, UnknownCause};
+use types::copies::Copied;
 use ulid::Ulid;
 
 use crate::cli::error::is_temporary;
+use crate::cli::sql::copies;
 use crate::limits::{MIGRATION_ATTEMPTS_MAX, MIGRATION_REQUEST_MAX_MS};
 
 /// Pause between two attempts.
@@ -28,17 +30,24 @@ pub async fn send(
     sql: &str,
     retries: Retries,
 ) -> Result<SqlResponse, client::Error> {
-    let request = SqlRequest {
-        // PostgreSQL's tools begin in this namespace too.
-        namespace_id: Some("public".into()),
-        ..SqlRequest::new(sql)
-    };
+    send_after(client, sql, retries, &mut Vec::new()).await
+}
+
+/// Same as [`send`] for statements that follow these copies. Adds their own.
+pub async fn send_after(
+    client: &Client,
+    sql: &str,
+    retries: Retries,
+    copied: &mut Vec<Copied>,
+) -> Result<SqlResponse, client::Error> {
     let options = RequestOptions::idempotent(Ulid::generate().to_string());
     let options = options.timeout(Duration::from_millis(MIGRATION_REQUEST_MAX_MS));
     let (mut attempts, mut unknown) = (0, None);
     loop {
-        let error = match client.execute(&request, &options).await {
-            Ok(answer) => return Ok(answer.body),
+        // PostgreSQL's tools begin in this namespace too.
+        let namespace = Some("public".to_owned());
+        let error = match copies::execute(client, sql, namespace, &options, copied).await {
+            Ok(answer) => return Ok(answer),
             // The server knows that a job has failed, even if it has committed for some owners.
             Err(client::Error::Unknown(UnknownCause::Server(error))) if error.status == 400 => {
                 return Err(client::Error::Refused(error));

@@ -59,7 +59,7 @@ pub async fn apply(
         }
     };
     let sent = tokio::select! {
-        sent = request.send(client, Retries::Long) => sent,
+        sent = request.send(client, Retries::Long, Some(run)) => sent,
         never = heartbeats => never,
     };
     let Err(failure) = sent else { return Ok(()) };

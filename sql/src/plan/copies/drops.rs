@@ -193,7 +193,7 @@ fn check_owners(
             let reason = format!(
                 "an earlier statement has copied only the rows of \"{caller}\", and not those of \
                  other owners such as \"{owner}\"; run that statement as EXECUTE AS EVERY USER \
-                 (…). To discard their data, send the DROP alone in a new session or file"
+                 (…). To discard their data, send the DROP alone in a new session"
             );
             return Err(loss.refusal(&reason).into());
         }

@@ -20,6 +20,9 @@ interface Row {
   started_at: Date;
   duration_ms: bigint;
   in_transaction: boolean;
+  /** An older node has neither column. */
+  rows_returned?: bigint | null;
+  keys_read?: bigint | null;
 }
 
 const QUERY = "SELECT * FROM system.activity ORDER BY started_at";
@@ -45,15 +48,27 @@ const COLUMNS: Column<Row>[] = [
   },
 ];
 
+const ROWS: Column<Row> = {
+  title: "Rows",
+  kind: "number",
+  cell: (row) => row.rows_returned?.toLocaleString("en") ?? "",
+};
+const KEYS: Column<Row> = {
+  title: "Keys read",
+  kind: "number",
+  cell: (row) => row.keys_read?.toLocaleString("en") ?? "",
+};
+
 interface ListProps {
   title: string;
   rows: Row[];
+  counts?: Column<Row>[];
   action?: (row: Row) => VNode;
   empty: string;
 }
 
-function List({ title, rows, action, empty }: ListProps): VNode {
-  const columns = [...COLUMNS];
+function List({ title, rows, counts = [], action, empty }: ListProps): VNode {
+  const columns = [...COLUMNS, ...counts];
   if (action) columns.push({ title: "Actions", kind: "actions", cell: action });
   // A confirmation must not pass on to the next statement of the same connection.
   const keyOf = (row: Row, at: number): string => `${row.pid ?? at} ${row.started_at.getTime()}`;
@@ -122,6 +137,7 @@ export function ActivityPage({ session }: { session: Session }): VNode {
           <List
             title="Slow statements"
             rows={inState("finished").reverse()}
+            counts={isAdmin(session) ? [ROWS, KEYS] : [ROWS]}
             empty="No statement has taken a second or more since the nodes started."
           />
         </>

@@ -154,7 +154,7 @@ impl Chat {
     /// Returns the number of a query's rows, and of the keys that it has read.
     fn reads(&self, sql: &str, params: &[Value]) -> (usize, u64) {
         let metrics = Arc::new(Metrics::default());
-        let state = counted(self.database.state(), &metrics);
+        let state = counted(self.database.state(), &metrics, None);
         let rows = self.answer(state, Role::Service, sql, params).expect(sql);
         (rows.len(), metrics.keys_read_total())
     }

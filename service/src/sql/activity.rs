@@ -22,6 +22,7 @@ use super::BoundStatement;
 use super::trees::Trees;
 use crate::access::locked_out;
 use crate::call::{Call, new_request};
+use crate::counted::RequestCounts;
 use crate::limits::{
     ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
 };
@@ -70,6 +71,7 @@ struct Listed {
     in_transaction: bool,
     began: Instant,
     started_at: WallTimeUs,
+    counts: Arc<RequestCounts>,
     /// The error that ends the request, once it is cancelled.
     cancellation: OnceLock<Box<Error>>,
     waker: AtomicWaker,
@@ -149,6 +151,7 @@ impl Activity {
             in_transaction: transaction.is_some(),
             began: Instant::now(),
             started_at: now,
+            counts: Arc::default(),
             cancellation: OnceLock::new(),
             waker: AtomicWaker::new(),
             has_ended: AtomicBool::new(false),
@@ -177,6 +180,7 @@ impl Activity {
                 in_transaction: false,
                 began,
                 started_at: started_at.try_into().unwrap_or(WallTimeUs::MAX),
+                counts: Arc::default(),
                 cancellation: OnceLock::new(),
                 waker: AtomicWaker::new(),
                 has_ended: AtomicBool::new(true),
@@ -249,6 +253,8 @@ impl Listed {
             started_at: self.started_at,
             duration_ms: millis(self.began.elapsed()),
             in_transaction: self.in_transaction,
+            rows_returned: Some(self.counts.rows()),
+            keys_read: Some(self.counts.keys()),
         }
     }
 
@@ -290,6 +296,11 @@ impl Running {
     /// Runs a part of the request. The threads that it starts keep the request listed.
     pub fn with_threads<F: Future>(&self, part: F) -> TaskLocalFuture<Arc<Entry>, F> {
         REQUEST.scope(Arc::clone(&self.entry), part)
+    }
+
+    /// Returns the counts that `system.activity` shows.
+    pub fn counts(&self) -> &Arc<RequestCounts> {
+        &self.entry.listed.counts
     }
 
     /// Returns the text that `system.activity` shows.
@@ -349,6 +360,14 @@ impl Drop for Entry {
             state: "finished".into(),
             ..self.listed.row(self.lists.node_id)
         };
+        // The log gets no text, because PURGE cannot erase it there.
+        tracing::info!(
+            statement = self.listed.statements.first().map(Statement::kind),
+            duration_ms = row.duration_ms,
+            rows_returned = row.rows_returned,
+            keys_read = row.keys_read,
+            "a request was slow; system.activity has its text"
+        );
         let mut slow = self.lists.slow.lock();
         slow.truncate(SLOW_STATEMENTS_MAX - 1);
         slow.push_front(row);

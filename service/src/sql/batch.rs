@@ -102,6 +102,7 @@ impl<'a> StatementBatch<'a> {
             if self.cx.statements.len() > 1 || self.next.is_some() {
                 self.cx.room = self.cx.room.saturating_sub(json_bytes(&result.set));
             }
+            self.cx.running.counts().add_rows(result.set.row_count);
             remember(&mut self.cx.state.copies, &result.set.copies);
             self.results.push(result);
         }

@@ -221,7 +221,7 @@ impl SqlService {
     /// [`CallFailure::NotLeader`] if only the leader can run them. Nothing has been committed then.
     pub(super) async fn execute(
         &self,
-        state: RequestState,
+        mut state: RequestState,
         request: &Arc<BoundStatement>,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
@@ -262,6 +262,7 @@ impl SqlService {
         }
         let now = self.consensus.raft().now().wall_time;
         let running = self.activity.begin(call, request, &statements, now)?;
+        state.counts = Some(Arc::clone(running.counts()));
         let cx = RequestContext {
             service: self,
             call,

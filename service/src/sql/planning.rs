@@ -29,7 +29,7 @@ use super::temporary::TemporarySessions;
 use crate::access::Accounts;
 use crate::call::{Call, ProviderClaims};
 use crate::consensus::{Consensus, View};
-use crate::counted::counted;
+use crate::counted::{RequestCounts, counted};
 use crate::counters::Metrics;
 use crate::relay::Relay;
 
@@ -50,6 +50,8 @@ pub struct RequestState {
     pub copies: Vec<Copied>,
     /// Set if the request is a step of a background job.
     pub step: Option<OwnersStep>,
+    /// Set while `system.activity` lists the request.
+    pub counts: Option<Arc<RequestCounts>>,
 }
 
 /// Gives the statements of clients access to the planner. Clones are cheap.
@@ -87,7 +89,7 @@ impl Planning {
 
     /// Returns the same view, whose reads count like those of statements.
     pub fn counted(&self, view: View) -> View {
-        let state = counted(view.state, &self.metrics);
+        let state = counted(view.state, &self.metrics, None);
         View { state, ..view }
     }
 
@@ -149,6 +151,7 @@ impl Planning {
             },
             copies: request.copies.clone(),
             step: request.step,
+            counts: request.counts.clone(),
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
             traceparent: call.traceparent.clone(),
@@ -179,6 +182,8 @@ pub struct StatementSession {
     pub rounds: Rounds,
     /// See [`Session::copies`].
     pub copies: Vec<Copied>,
+    /// See [`RequestState::counts`].
+    pub counts: Option<Arc<RequestCounts>>,
     step: Option<OwnersStep>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
@@ -207,7 +212,7 @@ impl StatementSession {
         params: &[Param],
         in_transaction: bool,
     ) -> sql::Result<Plan> {
-        let state = counted(self.relay.over(state), &self.metrics);
+        let state = counted(self.relay.over(state), &self.metrics, self.counts.as_ref());
         let (planner, mut session) = (&self.planner, self.for_planner(&*state)?);
         if !statement.is_read() {
             let inner = match statement {
@@ -255,7 +260,7 @@ impl StatementSession {
         statement: &Statement,
         params: &[Param],
     ) -> sql::Result<RowStream> {
-        let state = counted(self.relay.over(state), &self.metrics);
+        let state = counted(self.relay.over(state), &self.metrics, self.counts.as_ref());
         let session = self.for_planner(&*state)?;
         self.planner
             .stream(state, statement, &session, params)
@@ -362,7 +367,7 @@ impl StatementSession {
         table: (&str, &str),
         id: FileId,
     ) -> sql::Result<FileRecord> {
-        let state = counted(Arc::clone(state), &self.metrics);
+        let state = counted(Arc::clone(state), &self.metrics, None);
         let session = self.for_planner(&*state)?;
         let session = Session {
             effective_user: owner.unwrap_or(session.user),

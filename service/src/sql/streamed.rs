@@ -123,6 +123,7 @@ impl SqlService {
         let state = RequestState {
             namespace: request.namespace_id,
             applicant: Some(applicant),
+            counts: Some(Arc::clone(listed.counts())),
             ..RequestState::default()
         };
         let session = self.planning.session(&view, call, &state)?;
@@ -238,6 +239,9 @@ impl Query {
         let mut writer = Writer::new(self.format, &rows)?;
         while let Some(portion) = rows.next().await? {
             writer.add(&portion, rows.columns())?;
+            if let Some(counts) = &self.session.counts {
+                counts.add_rows(portion.row_count() as u64);
+            }
             // Send rows at once if the query needs time to find more.
             let is_due = writer.written_bytes() >= RESULT_PART_BYTES || !rows.is_ready();
             if is_due && !self.send_part(writer.part(), parts).await {

@@ -137,6 +137,32 @@ async fn slow_statements_show_no_password_and_nothing_of_a_dropped_user() {
 }
 
 #[tokio::test]
+async fn only_a_dba_sees_the_keys_that_a_slow_statement_has_read() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let alice = root.create("alice", "user").await;
+    root.ok("CREATE USER TABLE public.notes (id INT PRIMARY KEY, n INT)")
+        .await;
+    alice
+        .ok("INSERT INTO public.notes SELECT i, i FROM generate_series(1, 500) i")
+        .await;
+    alice
+        .ok("SELECT id FROM public.notes WHERE n < 4; SELECT pg_sleep(1)")
+        .await;
+    let slow = "state = 'finished' AND query LIKE 'SELECT id%'";
+    listed(&root, slow).await;
+    let counts =
+        format!("SELECT rows_returned::int, keys_read >= 500 FROM system.activity WHERE {slow}");
+    assert_eq!(root.cells(&counts).await, json!([[4, true]]));
+    assert_eq!(alice.cells(&counts).await, json!([[4, null]]));
+    let is_logged = async || {
+        let log = std::fs::read_to_string(cluster.nodes()[0].log()).unwrap();
+        log.contains("keys_read").then_some(())
+    };
+    until("the log has the keys", Duration::from_secs(20), is_logged).await;
+}
+
+#[tokio::test]
 async fn a_block_sets_passwords_and_does_not_show_them() {
     let cluster = Cluster::start(1).await;
     let root = cluster.root().await;

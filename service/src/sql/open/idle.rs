@@ -30,6 +30,8 @@ impl OpenTransactions {
                 started_at: open.now,
                 duration_ms: millis(entry.began.elapsed()),
                 in_transaction: true,
+                rows_returned: None,
+                keys_read: None,
             })
         });
         let mut rows: Vec<ActivityRow> = rows.collect();

@@ -257,6 +257,11 @@ fn with_blanks(part: RecordBatch) -> DataFusionResult<RecordBatch> {
 }
 
 impl Portion {
+    /// Returns the number of rows.
+    pub fn row_count(&self) -> usize {
+        self.0.num_rows()
+    }
+
     /// Returns the rows as values. `columns` are those of the result.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use types::schema::Role;
 use types::value::{DataType, Value};
 
 use super::SystemFacts;
-use super::rows::{Builder, Columns, optional_text};
+use super::rows::{Builder, Columns, optional_number, optional_text};
 
 pub(super) const ACTIVITY: Columns = &[
     ("pid", DataType::Int),
@@ -23,6 +23,8 @@ pub(super) const ACTIVITY: Columns = &[
     ("started_at", DataType::Timestamp),
     ("duration_ms", DataType::BigInt),
     ("in_transaction", DataType::Boolean),
+    ("rows_returned", DataType::BigInt),
+    ("keys_read", DataType::BigInt),
 ];
 
 /// A row of `system.activity`.
@@ -49,6 +51,13 @@ pub struct ActivityRow {
     pub duration_ms: u64,
     /// True if the statement belongs to an open transaction.
     pub in_transaction: bool,
+    /// The rows that the request has returned or changed so far. None for an idle transaction, and
+    /// from earlier releases.
+    #[serde(default)]
+    pub rows_returned: Option<u64>,
+    /// The same for the keys that it has read, including those of hidden rows.
+    #[serde(default)]
+    pub keys_read: Option<u64>,
 }
 
 /// The statements that a session may see and cancel.
@@ -128,6 +137,8 @@ pub(super) fn activity(
             Value::Timestamp(row.started_at),
             number(row.duration_ms),
             Value::Boolean(row.in_transaction),
+            optional_number(row.rows_returned),
+            optional_number(row.keys_read.filter(|_| *scope == ActivityScope::All)),
         ]);
     }
     Ok(table)

@@ -1,8 +1,8 @@
-//! Limits the instructions that a single-row INSERT takes, so that a change cannot make writes
-//! slower unnoticed. Unlike times, such counts hardly depend on the machine and its load.
+//! Limits the instructions that a single-row INSERT and a small join take, so that a change cannot
+//! make them slower unnoticed. Unlike times, such counts hardly depend on the machine and its load.
 //!
-//! One test runs the other under callgrind, a tool of valgrind, which counts the instructions
-//! inside the functions [`plan`], [`encode`] and [`apply`].
+//! One test runs another under callgrind, a tool of valgrind, which counts the instructions inside
+//! a function such as [`plan`].
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,11 +47,14 @@ const SETUP: [&str; 5] = [
     "INSERT INTO demo.messages (id, author, body) VALUES (0, 'ann', 'first')",
 ];
 const INSERT: &str = "INSERT INTO demo.messages (id, author, body) VALUES ($1, $2, $3)";
+/// The tests that run under callgrind.
+const INSERTING: &str = "instructions::inserts_are_planned_encoded_and_applied";
+const READING: &str = "instructions::rows_are_read_and_joined";
 const NOW: WallTimeUs = 1_776_513_600_000_000;
 
 #[test]
 fn an_insert_takes_no_more_instructions_than_its_budget() {
-    let counts = BUDGET.map(|(function, _)| (function, count_instructions(function)));
+    let counts = BUDGET.map(|(function, _)| (function, count_instructions(INSERTING, function)));
     println!("instructions for one INSERT: {counts:?}");
     let mut grown = Vec::new();
     for ((function, budget), (_, count)) in BUDGET.into_iter().zip(counts) {
@@ -69,8 +72,18 @@ fn an_insert_takes_no_more_instructions_than_its_budget() {
     );
 }
 
-/// Returns the instructions that a function takes for one INSERT.
-fn count_instructions(function: &str) -> u64 {
+#[test]
+fn a_join_by_keys_takes_at_most_four_reads_by_key() {
+    let [read, join] = ["read_by_key", "join_by_keys"].map(|of| count_instructions(READING, of));
+    println!("instructions for a read by key: {read}, and for a join by keys: {join}");
+    assert!(
+        read > 0 && join > read && join <= 4 * read,
+        "{read}, {join}"
+    );
+}
+
+/// Returns the instructions that a function takes for one statement while a test runs.
+fn count_instructions(test: &str, function: &str) -> u64 {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("counts");
     let mut valgrind = Command::new("valgrind");
@@ -78,7 +91,6 @@ fn count_instructions(function: &str) -> u64 {
     valgrind.arg(format!("--callgrind-out-file={}", file.display()));
     // Count only inside the function.
     valgrind.arg(format!("--toggle-collect={}::{function}", module_path!()));
-    let test = "instructions::inserts_are_planned_encoded_and_applied";
     valgrind.arg(std::env::current_exe().unwrap());
     valgrind.args(["--exact", test, "--test-threads=1"]);
     let output = valgrind.output();
@@ -95,17 +107,7 @@ fn count_instructions(function: &str) -> u64 {
 
 #[test]
 fn inserts_are_planned_encoded_and_applied() {
-    let database = Database::new();
-    for (index, text) in (1..).zip(SETUP) {
-        let statement = sql::parse(text).unwrap().remove(0);
-        let envelope = database.plan(&database.storage.snapshot(), &statement, &[]);
-        let outcome = database.apply(&encode_one(index, envelope));
-        assert!(
-            matches!(outcome, Outcome::Applied(_)),
-            "{text}: {outcome:?}"
-        );
-    }
-
+    let database = Database::with(&SETUP);
     let insert = sql::parse(INSERT).unwrap().remove(0);
     let envelopes = plan(&database, &insert);
     let records = encode(envelopes);
@@ -118,6 +120,35 @@ fn inserts_are_planned_encoded_and_applied() {
         };
         assert_eq!(messages.len(), 1);
     }
+}
+
+#[test]
+fn rows_are_read_and_joined() {
+    let authors = [
+        "CREATE TABLE demo.authors (name TEXT PRIMARY KEY, city TEXT)",
+        "INSERT INTO demo.authors VALUES ('ann', 'Oslo')",
+    ];
+    let database = Database::with(&[&SETUP[..], &authors[..]].concat());
+    let [read, join] = [
+        "SELECT id, body FROM demo.messages WHERE id = $1",
+        "SELECT m.id, m.body, a.city FROM demo.messages m JOIN demo.authors a \
+         ON a.name = m.author WHERE m.id = $1",
+    ]
+    .map(|text| sql::parse(text).unwrap().remove(0));
+    // Fill the caches.
+    database.select(&join, 1);
+    assert_eq!(read_by_key(&database, &read), 2);
+    assert_eq!(join_by_keys(&database, &join), 3);
+}
+
+#[inline(never)]
+fn read_by_key(database: &Database, query: &Statement) -> usize {
+    database.select(query, INSERTS)
+}
+
+#[inline(never)]
+fn join_by_keys(database: &Database, query: &Statement) -> usize {
+    database.select(query, INSERTS)
 }
 
 /// Plans [`INSERTS`] executions of a prepared INSERT.
@@ -195,6 +226,38 @@ impl Database {
             storage: RocksEngine::open_state(directory.path()).unwrap(),
             _directory: directory,
         }
+    }
+
+    fn with(statements: &[&str]) -> Database {
+        let database = Database::new();
+        for (index, text) in (1..).zip(statements) {
+            let statement = sql::parse(text).unwrap().remove(0);
+            let envelope = database.plan(&database.storage.snapshot(), &statement, &[]);
+            let outcome = database.apply(&encode_one(index, envelope));
+            assert!(
+                matches!(outcome, Outcome::Applied(_)),
+                "{text}: {outcome:?}"
+            );
+        }
+        database
+    }
+
+    /// Runs a prepared query for the row 0 several times. Returns the number of its values.
+    fn select(&self, query: &Statement, times: u32) -> usize {
+        let (state, session) = (
+            self.storage.snapshot(),
+            Session::new("root", Role::System, NOW),
+        );
+        let (params, mut values) = ([Param::from(Value::BigInt(0))], 0);
+        for _ in 0..times {
+            let answer = self
+                .planner
+                .read(Arc::clone(&state), query, &session, &params);
+            if let sql::Answer::Rows(rows) = self.runtime.block_on(answer).unwrap() {
+                values = rows.rows.iter().map(Vec::len).sum();
+            }
+        }
+        values
     }
 
     fn plan(&self, state: &Arc<dyn Snapshot>, statement: &Statement, params: &[Param]) -> Envelope {

@@ -22,6 +22,9 @@ struct Arguments {
     /// Also list the errors that only Duet returns
     #[arg(long)]
     refused: bool,
+    /// Give Duet's tables random indexes
+    #[arg(long)]
+    indexes: bool,
 }
 
 fn main() -> ExitCode {
@@ -37,7 +40,12 @@ fn main() -> ExitCode {
         .enable_all()
         .build();
     let runtime = runtime.expect("the runtime starts");
-    let report = runtime.block_on(differential::run(seed, arguments.first..u64::MAX, length));
+    let report = runtime.block_on(differential::run(
+        seed,
+        arguments.first..u64::MAX,
+        length,
+        arguments.indexes,
+    ));
     if arguments.refused {
         let mut refused: Vec<_> = report.refused.iter().collect();
         refused.sort_by_key(|(_, count)| std::cmp::Reverse(**count));

@@ -120,11 +120,11 @@ struct Pair {
 }
 
 /// Compares the recorded statements, then the generated ones with these numbers. Stops after
-/// `length`.
+/// `length`. With `has_indexes`, Duet's tables get random indexes.
 ///
 /// # Panics
 /// If one of the servers cannot be started.
-pub async fn run(seed: u64, numbers: Range<u64>, length: Duration) -> Report {
+pub async fn run(seed: u64, numbers: Range<u64>, length: Duration, has_indexes: bool) -> Report {
     let (cluster, server) = tokio::join!(Cluster::start(1), Postgres::start());
     let duet = Duet::new(&cluster, "d").await;
     let connection = server.connect().await;
@@ -138,6 +138,13 @@ pub async fn run(seed: u64, numbers: Range<u64>, length: Duration) -> Report {
                 "{statement}: {outcome:?}"
             );
         }
+    }
+    for statement in tables::indexes(seed).iter().filter(|_| has_indexes) {
+        let outcome = duet.run(statement, 0).await;
+        assert!(
+            matches!(outcome, Outcome::Answer(_)),
+            "{statement}: {outcome:?}"
+        );
     }
     let report = Arc::new(Mutex::new(Report {
         seed,

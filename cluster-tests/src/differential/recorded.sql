@@ -80,3 +80,4 @@ SELECT n ISNULL, (n, name) IS NULL, (n, name) IS NOT NULL FROM plain
 SELECT sum(n::real / 10), avg(n::real) FROM plain
 SELECT regexp_replace('foobar', 'foo|foobar', 'x'), regexp_substr(name, '(a|ab)(b*)') FROM plain
 SELECT regexp_replace(name, 'a*', '-', 'g'), E'a\nb' ~ 'a.b', name ~ '\ya' FROM plain
+SELECT (SELECT id FROM plain ORDER BY id LIMIT 1) AS a, (SELECT id FROM plain ORDER BY id DESC LIMIT 1) AS b

@@ -56,6 +56,28 @@ pub fn statements(seed: u64) -> Vec<String> {
     statements
 }
 
+/// Returns statements that create indexes of one or two columns, in any order of values.
+pub fn indexes(seed: u64) -> Vec<String> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let columns = COLUMNS.iter().filter(|(_, kind)| *kind != "json");
+    let columns: Vec<&str> = columns.map(|(name, _)| *name).collect();
+    let orders = ["ASC", "DESC", "NULLS FIRST", "DESC NULLS LAST"];
+    let mut statements = vec!["CREATE INDEX ON pair (who)".to_owned()];
+    for table in WIDE {
+        for first in &columns {
+            let mut parts = format!("{first} {}", pick(&mut rng, &orders));
+            let second = pick(&mut rng, &columns);
+            if second != *first && rng.random_bool(0.5) {
+                parts = format!("{parts}, {second} {}", pick(&mut rng, &orders));
+            }
+            if rng.random_bool(0.75) {
+                statements.push(format!("CREATE INDEX ON {table} ({parts})"));
+            }
+        }
+    }
+    statements
+}
+
 const TEXTS: [&str; 8] = ["'a'", "'b'", "'ab'", "'B'", "''", "'a b'", "'10'", "'ä'"];
 const DAYS: [&str; 5] = [
     "'2024-02-29'",

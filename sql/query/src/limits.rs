@@ -49,6 +49,18 @@ pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;
 /// checks for cancellation after each call that reads a text or a list.
 pub const UNCHECKED_CALLS_MAX: usize = 32;
 
-/// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
-/// not narrow a scan further.
+/// Maximum number of key ranges for the sets of policies, and for combinations of lists or of ORs.
+/// Filters that would need more ranges do not narrow a scan further.
 pub const RANGES_MAX: usize = 1_000;
+/// Maximum number of rows that a scan finds by indexes, and of values that it looks up. Beyond: it
+/// reads the rows by the primary key, or all of them.
+pub const LOOKUP_ROWS_MAX: usize = 200_000;
+/// Maximum number of ways to the same rows that a scan tries. Beyond: it leaves out those that use
+/// the fewest filters.
+pub const WAYS_MAX: usize = 4;
+/// Maximum number of rows that a query reads in the order of a key to find its first rows. Beyond:
+/// it finds all other rows and sorts them.
+pub const FIRST_ROWS_MAX: usize = 20_000;
+/// Maximum number of rows of a join that each get their own range or limit. Beyond: the join looks
+/// up only equal values.
+pub const OUTER_ROWS_MAX: usize = 10_000;

@@ -30,7 +30,7 @@ use crate::corrections::{pg_typeof, windows};
 use crate::guards::{
     self, expansion, grouping_sets, recursion, repeated_queries, tables, with_queries,
 };
-use crate::tables::index_order;
+use crate::tables::first_rows;
 
 /// What the passes over a syntax tree can use.
 pub struct Syntax<'a> {
@@ -172,7 +172,7 @@ pub const LOGICAL: &[LogicalPass] = &[
 #[rustfmt::skip]
 pub const OPTIMIZED: &[PlanPass<SessionState>] = &[
     ("keys of null-safe joins", |plan, state| null_safe_joins::add_keys(plan, state)),
-    ("order of indexes", |plan, _| index_order::plan(plan)),
+    ("first rows", |plan, _| first_rows::plan(plan)),
     ("guards of failing operands", |plan, _| guard::plan(plan)),
 ];
 

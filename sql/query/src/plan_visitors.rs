@@ -69,3 +69,16 @@ pub fn is_lateral(plan: &LogicalPlan) -> bool {
         _ => false,
     }
 }
+
+/// Returns true if the plan calls a volatile function, such as `random`. PostgreSQL runs such a
+/// subquery for each outer row, even if the outer columns have the same values.
+pub fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= expr.is_volatile();
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(found)
+}

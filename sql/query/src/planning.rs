@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::common::{DataFusionError, Result as DataFusionResult, SchemaError};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::session::{Param, Session};
 use sql_catalog::work;
@@ -29,6 +30,7 @@ use crate::corrections::syntax::{ctid, params, refusals, result_names};
 use crate::passes;
 use crate::plan_visitors::any_operator;
 use crate::select::locked_tables;
+use crate::tables::rounds::Planner;
 
 /// A planned query.
 pub struct PlannedQuery {
@@ -247,7 +249,7 @@ impl QueryEngine {
             LogicalPlan::Explain(_) => guarded,
             _ => results::check_all(guarded)?,
         };
-        let planner = state.query_planner();
+        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)]);
         planner.create_physical_plan(&checked, state).await
     }
 }

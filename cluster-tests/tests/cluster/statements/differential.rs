@@ -16,7 +16,16 @@ const EQUAL_MIN_PERCENT: f64 = 99.3;
 
 #[tokio::test]
 async fn results_match_those_of_postgresql() {
-    let report = differential::run(SEED, 0..STATEMENTS, Duration::MAX).await;
+    compare(false).await;
+}
+
+#[tokio::test]
+async fn results_match_those_of_postgresql_with_random_indexes() {
+    compare(true).await;
+}
+
+async fn compare(has_indexes: bool) {
+    let report = differential::run(SEED, 0..STATEMENTS, Duration::MAX, has_indexes).await;
     println!("{report}");
     assert!(
         report.faults.is_empty(),

@@ -6,6 +6,7 @@ pub mod files;
 mod other_clients;
 mod reads;
 mod row_expiry;
+mod rows_read;
 mod sequences;
 mod sql_files;
 mod sql_statements;

@@ -427,9 +427,8 @@ fn schema(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
 }
 
 fn role(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
-    let objects = catalog.objects().map_err(storage_error)?;
     let name = identifiers(name).and_then(|mut parts| parts.pop());
-    let mut users = objects.users.iter();
+    let mut users = catalog.users().map_err(storage_error)?.iter();
     let found = users.find(|(_, user)| Some(&user.name) == name.as_ref());
     Ok(found.map(|(oid, _)| (*oid).into()))
 }
@@ -440,8 +439,7 @@ pub(super) fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<
     if oid == Some(oids::ROOT.into()) {
         return Ok(Some(ROOT.to_owned()));
     }
-    let objects = catalog.objects().map_err(storage_error)?;
-    let mut users = objects.users.iter();
+    let mut users = catalog.users().map_err(storage_error)?.iter();
     let found = users.find(|(known, _)| Some(i64::from(*known)) == oid);
     Ok(found.map(|(_, user)| user.name.clone()))
 }

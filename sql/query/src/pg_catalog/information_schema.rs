@@ -69,8 +69,8 @@ fn catalog_name(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<
     Ok(())
 }
 
-fn enabled_roles(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
-    for (_, user) in &objects.users {
+fn enabled_roles(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
+    for (_, user) in catalog.users()? {
         rows.add([("role_name", Cell::from(user.name.as_str()))]);
     }
     Ok(())

@@ -39,6 +39,8 @@ pub struct PgCatalog {
     settings: Option<Arc<BTreeMap<String, String>>>,
     /// Read from the snapshot when a table or function needs them for the first time.
     objects: OnceLock<Objects>,
+    /// Read only if they are needed, because there can be many.
+    users: OnceLock<Vec<(u32, Arc<User>)>>,
     /// The tables that have been filled so far, by their object ids. A statement looks up a table
     /// several times while it is planned.
     pub(super) filled: Mutex<BTreeMap<u32, Arc<dyn TableProvider>>>,
@@ -56,8 +58,6 @@ pub struct Objects {
     pub descriptions: OnceLock<Descriptions>,
     /// The user-defined types.
     pub types: Vec<Arc<TypeRecord>>,
-    /// The users that the session may see, with their object ids.
-    pub users: Vec<(u32, Arc<User>)>,
     /// The positions in `relations`, by object id.
     by_oid: BTreeMap<u32, usize>,
     /// The positions in `relations`, by name.
@@ -126,6 +126,7 @@ impl PgCatalog {
             backend_pid: session.backend_pid,
             settings: session.settings.map(Arc::clone),
             objects: OnceLock::new(),
+            users: OnceLock::new(),
             filled: Mutex::default(),
         }
     }
@@ -195,6 +196,21 @@ impl PgCatalog {
         }
         let objects = Objects::read(self)?;
         Ok(self.objects.get_or_init(|| objects))
+    }
+
+    /// Returns the users that the session may see, with their object ids.
+    pub fn users(&self) -> storage::Result<&[(u32, Arc<User>)]> {
+        if let Some(users) = self.users.get() {
+            return Ok(users);
+        }
+        let mut free = oids::Users::new();
+        let users = self.catalog.all_users(self.snapshot())?.into_iter();
+        let mut users: Vec<(u32, Arc<User>)> = users
+            .map(|user| (free.next(&user.record.name), user.record))
+            .collect();
+        // Show the same users as `system.users`.
+        users.retain(|(_, user)| self.role >= Role::Dba || user.name == self.user);
+        Ok(self.users.get_or_init(|| users))
     }
 
     /// Returns the schemas in which names of relations without a schema are looked up, in order.
@@ -360,13 +376,6 @@ impl Objects {
             }
         }
         add_server_tables(&mut relations, &session);
-        let mut free = oids::Users::new();
-        let users = catalog.all_users(read)?.into_iter();
-        let mut users: Vec<(u32, Arc<User>)> = users
-            .map(|user| (free.next(&user.record.name), user.record))
-            .collect();
-        // Show the same users as `system.users`.
-        users.retain(|(_, user)| session.role >= Role::Dba || user.name == session.user);
         let types = catalog.all_user_types(read)?.into_iter();
         let by_oid = relations.iter().enumerate();
         let mut by_name: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -381,7 +390,6 @@ impl Objects {
             descriptions: OnceLock::new(),
             relations,
             types: types.map(|found| found.record).collect(),
-            users,
             tables,
         })
     }

@@ -25,7 +25,7 @@ pub fn all(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::
                 Some(Privilege::Delete) => "d",
                 _ => "*",
             };
-            let roles = roles(objects, policy).into_iter();
+            let roles = roles(catalog, policy)?.into_iter();
             let roles: Vec<i64> = roles.map(|(oid, _)| oid.into()).collect();
             let [using, check] = conditions(catalog, table, policy)?;
             rows.add([
@@ -52,7 +52,7 @@ pub fn with_names(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> st
                 false => "PERMISSIVE",
             };
             let command = policy.command.map_or("ALL", |of| of.as_str());
-            let roles = roles(objects, policy).into_iter();
+            let roles = roles(catalog, policy)?.into_iter();
             let [using, check] = conditions(catalog, table, policy)?;
             rows.add([
                 ("schemaname", Cell::from(table.namespace.as_str())),
@@ -71,19 +71,20 @@ pub fn with_names(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> st
 
 /// Returns the object ids and names of those to whom a policy applies, without the users that the
 /// session may not see.
-fn roles(objects: &Objects, policy: &Policy) -> Vec<(u32, String)> {
+fn roles(catalog: &PgCatalog, policy: &Policy) -> storage::Result<Vec<(u32, String)>> {
     if policy.grantees.contains(&Grantee::Role(Role::User)) {
-        return vec![(PUBLIC, "public".to_owned())];
+        return Ok(vec![(PUBLIC, "public".to_owned())]);
     }
+    let users = catalog.users()?;
     let role = |grantee: &Grantee| match grantee {
         // A higher role has no object id. Policies bind neither its users nor `root`.
         Grantee::Role(role) => Some((oids::ROOT, role.as_str().to_owned())),
         Grantee::User(name) => {
-            let found = objects.users.iter().find(|(_, user)| user.name == *name);
+            let found = users.iter().find(|(_, user)| user.name == *name);
             found.map(|(oid, _)| (*oid, name.clone()))
         }
     };
-    policy.grantees.iter().filter_map(role).collect()
+    Ok(policy.grantees.iter().filter_map(role).collect())
 }
 
 /// Returns USING and WITH CHECK. Their tables and types have namespaces, so that they mean the same

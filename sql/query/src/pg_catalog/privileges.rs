@@ -38,7 +38,7 @@ fn subject<'a>(catalog: &'a PgCatalog, given: &[Value]) -> Result<Option<Subject
             None => return Ok(None),
         },
     };
-    let mut users = catalog.objects().map_err(storage_error)?.users.iter();
+    let mut users = catalog.users().map_err(storage_error)?.iter();
     match users.find(|(_, user)| user.name == name) {
         Some((_, user)) => of(&user.name, user.role),
         None if name == "public" => of("", Role::User),

@@ -561,8 +561,8 @@ fn sequence_numbers(
 
 // ---- Users ------------------------------------------------------------------------------------
 
-fn roles(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
-    for (oid, user) in &objects.users {
+fn roles(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
+    for (oid, user) in catalog.users()? {
         let settings = catalog
             .definitions()
             .user_settings(catalog.snapshot(), &user.name)?;
@@ -584,8 +584,8 @@ fn roles(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Re
     Ok(())
 }
 
-fn users(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
-    for (oid, user) in &objects.users {
+fn users(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
+    for (oid, user) in catalog.users()? {
         rows.add([
             ("usesysid", Cell::from(*oid)),
             ("usename", Cell::from(user.name.as_str())),
@@ -616,9 +616,9 @@ fn databases(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()>
 }
 
 /// Lists only the session that asks, because no node knows all sessions.
-fn activity(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+fn activity(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
     let session = catalog.session();
-    let mut users = objects.users.iter();
+    let mut users = catalog.users()?.iter();
     let user = users.find(|(_, user)| user.name == session.user);
     rows.add([
         ("datid", Cell::from(oids::DATABASE)),

@@ -37,6 +37,7 @@ const KEYS_PER_STEP: usize = 64;
 const BYTES_PER_STEP: usize = 1 << 10;
 
 /// A condition on one column.
+#[derive(Clone)]
 pub struct Condition<'a> {
     /// The column.
     pub column: &'a Column,
@@ -71,6 +72,20 @@ impl<'a> Condition<'a> {
             keys: values.iter().map(key).collect(),
             values,
         })
+    }
+
+    /// Returns the condition `column = value`, or None if only the planner can compare them.
+    pub fn equal(table: &'a Table, column: &'a Column, value: Value) -> Option<Condition<'a>> {
+        let values = match value {
+            Value::Null => Vec::new(),
+            value => vec![of_column(column, value)?],
+        };
+        Condition::new(table, column, Operator::Eq, values)
+    }
+
+    /// Returns true if the condition allows only one value.
+    pub fn has_one_value(&self) -> bool {
+        self.listed_keys().is_some_and(|keys| keys.len() == 1)
     }
 
     /// Returns true if the condition is true for this value of the column.

@@ -18,7 +18,7 @@ use sql_syntax::statement::Statement;
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{self, Expr, SelectItem, WildcardAdditionalOptions};
 use storage::keys::rows;
-use storage::{Direction, KeyRange, Read, Snapshot};
+use storage::{Direction, KeyRange, Pair, Read, Snapshot};
 use types::cell::padded;
 use types::ids::Version;
 use types::schema::Table;
@@ -33,8 +33,11 @@ use crate::corrections::failure::{Phase, refusal};
 use crate::definitions::policies::name_user;
 use crate::engine::QueryEngine;
 use crate::limits::LIVE_QUERY_MAX_BYTES;
+use crate::tables::feed::{Feed, Places};
+use crate::tables::index_order::{Order, Ordered};
 use crate::tables::keys::{TableKeys, bare};
 use crate::tables::ranges;
+use crate::tables::reader::Path;
 use crate::tables::row_reader::{RowAccess, RowReader};
 use crate::tables::stored_rows::corrupt;
 use crate::writes::eval::CompiledExpr;
@@ -158,7 +161,7 @@ fn of_query(query: &ast::Query) -> Option<Parsed> {
         items => Some(items.iter().map(name).collect::<Option<_>>()?),
     };
     Some(Parsed {
-        table: QualifiedName::of(plain.name)?,
+        table: QualifiedName::of(plain.relations[0].name)?,
         columns,
         condition: select.selection.clone(),
     })
@@ -323,20 +326,38 @@ impl LiveKeys {
         read: &dyn Snapshot,
         count: usize,
     ) -> Result<Vec<KeyRange>> {
-        let reader = query.rows(read)?;
+        let (access, reader) = (&query.access, query.rows(read)?);
         let mut last: BTreeSet<Vec<u8>> = BTreeSet::new();
-        for path in ranges::descending_paths(read, &query.access, &self.keys, &self.filters)? {
-            for pair in query.access.scan(read, &path.ranges, path.direction) {
-                let (key, stored) = pair?;
-                if last.len() == count && last.first().is_none_or(|first| key < *first) {
+        let add = |last: &mut BTreeSet<Vec<u8>>, (key, stored): Pair| -> Result<()> {
+            if query.row(&reader, &key, &stored)?.is_some() {
+                last.insert(key);
+            }
+            if last.len() > count {
+                last.pop_first();
+            }
+            Ok(())
+        };
+        let mut is_complete = false;
+        let order = Order::Keys { descending: true };
+        if let Some(ordered) = Ordered::new(access, &self.keys, &self.filters, &order)?
+            && let Some(mut feed) = Feed::new(read, ordered)
+        {
+            let places = Places::new(read, access, &order)?;
+            while !is_complete && !feed.is_too_long() {
+                for row in feed.next_rows(read, &places, last.len(), count)? {
+                    add(&mut last, row.into_pair(read, access.table())?)?;
+                }
+                is_complete = feed.has_ended() || last.len() == count;
+            }
+        }
+        if !is_complete {
+            let path = Path::rows(self.ranges(query, read)?).reversed();
+            for pair in access.scan(read, &path.ranges, path.direction) {
+                let pair = pair?;
+                if last.len() == count && last.first().is_none_or(|first| pair.0 < *first) {
                     break;
                 }
-                if query.row(&reader, &key, &stored)?.is_some() {
-                    last.insert(key);
-                }
-                if last.len() > count {
-                    last.pop_first();
-                }
+                add(&mut last, pair)?;
             }
         }
         Ok(last.into_iter().map(KeyRange::only).collect())

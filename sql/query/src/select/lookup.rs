@@ -1,5 +1,5 @@
-//! Answers a SELECT from one table without DataFusion, if it reads few rows and only compares
-//! columns with constants, as in `SELECT a, b FROM t WHERE owner = $1 ORDER BY id DESC LIMIT 20`.
+//! Answers a SELECT without DataFusion, if it reads few rows, only compares columns with constants
+//! and joins by primary keys, as in `SELECT a FROM t WHERE owner = $1 ORDER BY id DESC LIMIT 20`.
 //!
 //! The result is the same as that of [`crate::engine`], which runs all other queries. Both find the
 //! rows by the same keys; see [`crate::tables::ranges`] and [`crate::tables::index_order`].
@@ -17,26 +17,22 @@ use sql_catalog::work;
 use sql_functions::values::wire_types;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
 use sqlparser::ast::{ObjectName, Query};
-use storage::keys::encoding;
 use storage::{Direction, Pair, Snapshot};
 use types::schema::Table;
 use types::value::{DataType, Value};
 
 use super::conditions::{self, Condition};
+use super::matches::{Matches, ROWS_MAX};
+use super::plain_joins::Source;
 use super::plain_select::{Output, PlainSelect, Selected};
 use crate::engine::QueryEngine;
 use crate::pg_catalog;
 use crate::system::table_names;
-use crate::tables::index_order::Wanted;
+use crate::tables::feed::{Feed, Places};
+use crate::tables::index_order::{Order, Ordered};
 use crate::tables::keys::{TableKeys, compared};
 use crate::tables::ranges;
 use crate::tables::row_reader::RowAccess;
-
-/// Maximum number of rows that are read without DataFusion. Reading more takes longer than planning
-/// the query.
-const ROWS_MAX: usize = 200;
-/// Maximum size of these rows in storage, in bytes.
-const BYTES_MAX: usize = 1 << 20;
 
 impl QueryEngine {
     /// Answers the query if this module supports it, and returns None otherwise.
@@ -48,14 +44,14 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<Option<Rows>> {
         self.with_lookup(read, query, session, params, |lookup| {
-            let (table, conditions) = (lookup.table, &lookup.selected.conditions);
-            let rows = match conditions::row_keys(&lookup.access, conditions) {
+            let (access, conditions) = (lookup.access(), &lookup.selected.joins.conditions);
+            let rows = match conditions::row_keys(access, conditions) {
                 Some(keys) => lookup.by_row_keys(keys)?,
                 // The statement has its own thread, because this lookup took too long on a shared
                 // one, or because the rows are returned piece by piece.
                 None if work::has_own_thread() => None,
                 None => {
-                    let keys = self.keys_of(table, session)?;
+                    let keys = self.keys_of(access.table(), session)?;
                     lookup.by_any_key(&keys)?
                 }
             };
@@ -96,20 +92,20 @@ impl QueryEngine {
         let Some(plain) = PlainSelect::of(query, params) else {
             return Ok(None);
         };
-        let Some(found) = table(&self.catalog, read, plain.name, session)? else {
-            return Ok(None);
-        };
-        let table = found.record;
-        if table.view.is_some() {
-            return Ok(None);
+        let mut tables = Vec::with_capacity(plain.relations.len());
+        for relation in &plain.relations {
+            match table(&self.catalog, read, relation.name, session)? {
+                Some(found) if found.record.view.is_none() => tables.push(found.record),
+                _ => return Ok(None),
+            }
         }
-        let Some(selected) = plain.selected(&table, params) else {
+        let Some(selected) = plain.selected(&tables, params) else {
             return Ok(None);
         };
+        let accesses = tables.iter().map(|of| self.selectable(read, session, of));
         answer(&Lookup {
             read: read.as_ref(),
-            table: &table,
-            access: self.selectable(read, session, &table)?,
+            accesses: accesses.collect::<Result<_>>()?,
             selected,
         })
     }
@@ -118,13 +114,25 @@ impl QueryEngine {
 /// A query that is being answered.
 struct Lookup<'a> {
     read: &'a dyn Snapshot,
-    table: &'a Arc<Table>,
-    access: RowAccess,
+    /// The access to each table in FROM.
+    accesses: Vec<RowAccess>,
     selected: Selected<'a>,
 }
 
+/// The rows of a result, or None if there are too many rows to read.
+type Answer = Option<Vec<Vec<Value>>>;
+
 impl Lookup<'_> {
-    fn by_row_keys(&self, keys: Vec<Vec<u8>>) -> Result<Option<Vec<Vec<Value>>>> {
+    /// Returns the access to the table that is read first.
+    fn access(&self) -> &RowAccess {
+        &self.accesses[self.selected.joins.first]
+    }
+
+    fn matches(&self) -> Result<Matches<'_>> {
+        Matches::new(self.read, &self.accesses, &self.selected)
+    }
+
+    fn by_row_keys(&self, keys: Vec<Vec<u8>>) -> Result<Answer> {
         let pairs = keys.into_iter().filter_map(|key| {
             let stored = self.read.get(&key);
             stored.map(|stored| Some((key, stored?))).transpose()
@@ -133,129 +141,96 @@ impl Lookup<'_> {
     }
 
     /// Finds the rows by the primary key or by an index, or reads the whole table.
-    fn by_any_key(&self, keys: &TableKeys) -> Result<Option<Vec<Vec<Value>>>> {
-        let (table, access, selected) = (self.table, &self.access, &self.selected);
-        let filters = selected.conditions.iter().map(Condition::filter);
+    fn by_any_key(&self, keys: &TableKeys) -> Result<Answer> {
+        let (access, selected) = (self.access(), &self.selected);
+        let filters = selected.joins.conditions.iter().map(Condition::filter);
         let Some(filters) = filters.collect::<Option<Vec<Filter>>>() else {
             return Ok(None);
         };
         if let Some(limit) = selected.limit.end()
-            && !selected.order.is_empty()
+            && let Some(order) = self.order()?
+            && let Some(ordered) = Ordered::new(access, keys, &filters, &order)?
         {
-            let order = selected.order.iter().map(|(at, order)| {
-                let column = &table.columns[*at];
-                let expr = Filter::Column(ColumnRef::new_unqualified(&column.name));
-                let expr = compared(expr, column.data_type)?;
-                Ok(Sort::new(expr, !order.descending, order.nulls_first))
-            });
-            let wanted = Wanted {
-                order: order.collect::<types::Result<_>>()?,
-                filters: filters.clone(),
-                limit,
-            };
-            if let Some(found) = wanted.path(access, keys) {
-                let (ranges, direction) = (&found.path.ranges, found.path.direction);
-                return self.rows(access.scan(self.read, ranges, direction), true);
+            if let Some(path) = ordered.only_path(&filters, limit) {
+                return self.rows(access.scan(self.read, &path.ranges, path.direction), true);
+            }
+            if let Some(feed) = Feed::new(self.read, ordered) {
+                return self.first_rows(feed, &order, limit);
             }
         }
-        let found = ranges::row_ranges(self.read, access, keys, &filters)?;
-        let pairs = access.scan(self.read, &found.ranges, Direction::Forward);
-        match found.ranges.len() <= ROWS_MAX {
-            true => self.rows(pairs, false),
-            false => Ok(None),
+        match ranges::few_row_ranges(self.read, access, keys, &filters, ROWS_MAX)? {
+            Some(found) if found.ranges.len() <= ROWS_MAX => {
+                let pairs = access.scan(self.read, &found.ranges, Direction::Forward);
+                self.rows(pairs, false)
+            }
+            _ => Ok(None),
         }
     }
 
-    /// Returns the result, or None if there are too many rows to read. `pairs` contains all rows
-    /// that can match. `is_sorted` is true if they have the order of ORDER BY.
+    /// Returns the order of the result, if only the table that is read first determines it.
+    fn order(&self) -> Result<Option<Order>> {
+        let source = &self.selected.sources[self.selected.joins.first];
+        let mut terms = Vec::new();
+        for (at, order) in &self.selected.order {
+            let own = at.checked_sub(source.start);
+            let Some(column) = own.and_then(|at| source.table.columns.get(at)) else {
+                return Ok(None);
+            };
+            let expr = Filter::Column(ColumnRef::new_unqualified(&column.name));
+            let expr = compared(expr, column.data_type)?;
+            terms.push(Sort::new(expr, !order.descending, order.nulls_first));
+        }
+        Ok(Some(match terms.is_empty() {
+            true => Order::Keys { descending: false },
+            false => Order::By(terms),
+        }))
+    }
+
+    fn first_rows(&self, mut feed: Feed, order: &Order, limit: usize) -> Result<Answer> {
+        let (read, access, mut matches) = (self.read, self.access(), self.matches()?);
+        let places = Places::new(read, access, order)?;
+        while matches.count() < limit && !feed.has_ended() {
+            for row in feed.next_rows(read, &places, matches.count(), limit.min(ROWS_MAX + 1))? {
+                if !matches.add(row.into_pair(read, access.table())?)? {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(matches.into_result(false)))
+    }
+
+    /// `pairs` contains all rows that can match. `is_sorted` is true if they have the order of
+    /// ORDER BY.
     fn rows(
         &self,
         mut pairs: impl Iterator<Item = storage::Result<Pair>>,
         is_sorted: bool,
-    ) -> Result<Option<Vec<Vec<Value>>>> {
-        let Selected {
-            output,
-            conditions,
-            order,
-            limit,
-        } = &self.selected;
-        let reader = self.access.clone().reader(self.read)?;
-        let reader = reader.only(self.positions())?;
+    ) -> Result<Answer> {
         // If the rows come in the right order, the first ones are enough.
-        let most = match is_sorted || order.is_empty() {
-            true => limit.end(),
+        let most = match is_sorted || self.selected.order.is_empty() {
+            true => self.selected.limit.end(),
             false => None,
         };
-        let (mut found, mut count, mut bytes) = (Vec::new(), 0, 0);
-        while most.is_none_or(|most| found.len() < most)
+        let mut matches = self.matches()?;
+        while most.is_none_or(|most| matches.count() < most)
             && let Some(pair) = pairs.next()
         {
-            let (key, stored) = pair?;
-            count += 1;
-            bytes += stored.len();
-            if count > ROWS_MAX || bytes > BYTES_MAX {
+            if !matches.add(pair?)? {
                 return Ok(None);
             }
-            work::step(1)?;
-            let Some(row) = reader.visible(&key, &stored)? else {
-                continue;
-            };
-            let (_, values) = reader.values(&row)?;
-            if conditions::all_hold(conditions, &values)? {
-                let mut place = Vec::new();
-                for (at, order) in order {
-                    encoding::put_ordered(&mut place, &values[*at], *order);
-                }
-                found.push((place, self.result_row(&values)?));
-            }
         }
-        if !is_sorted {
-            found.sort_by(|(a, _), (b, _)| a.cmp(b));
-        }
-        let rows = limit.cut(found).into_iter().map(|(_, values)| values);
-        Ok(Some(match output {
-            Output::Columns(_) => rows.collect(),
-            Output::One(_) => rows.map(|_| vec![Value::Int(1)]).collect(),
-            Output::Count(_) => {
-                let count = i64::try_from(rows.len()).unwrap_or(i64::MAX);
-                vec![vec![Value::BigInt(count)]]
-            }
-        }))
-    }
-
-    /// Returns the positions in the table of all columns that the query needs.
-    fn positions(&self) -> Vec<usize> {
-        let mut positions: Vec<usize> = match &self.selected.output {
-            Output::Columns(columns) => columns.iter().map(|(at, _)| *at).collect(),
-            Output::One(_) | Output::Count(_) => Vec::new(),
-        };
-        let conditions = self.selected.conditions.iter();
-        positions.extend(conditions.map(|condition| condition.at));
-        positions.extend(self.selected.order.iter().map(|(at, _)| *at));
-        positions
-    }
-
-    /// Returns the values of the result's columns, if they are columns of the table. `values` are
-    /// in the order of these.
-    fn result_row(&self, values: &[Value]) -> types::Result<Vec<Value>> {
-        let Output::Columns(columns) = &self.selected.output else {
-            return Ok(Vec::new());
-        };
-        let mut row = Vec::with_capacity(columns.len());
-        for (at, _) in columns {
-            // A query can select a large value many times.
-            work::allocate(values[*at].text_bytes())?;
-            row.push(values[*at].clone());
-        }
-        Ok(row)
+        Ok(Some(matches.into_result(is_sorted)))
     }
 
     fn columns(&self) -> Vec<ResultColumn> {
         match &self.selected.output {
             Output::Columns(columns) => {
-                let columns = columns.iter();
-                let column = |(at, name): &(usize, String)| result_column(self.table, *at, name);
-                columns.map(column).collect()
+                let column = |(at, name): &(usize, String)| {
+                    let mut sources = self.selected.sources.iter();
+                    let source = sources.rfind(|source| source.start <= *at)?;
+                    Some(result_column(source, at - source.start, name))
+                };
+                columns.iter().filter_map(column).collect()
             }
             Output::One(name) => vec![ResultColumn::new(name, DataType::Int)],
             Output::Count(name) => vec![ResultColumn::new(name, DataType::BigInt)],
@@ -292,9 +267,10 @@ pub fn table(
     Ok(None)
 }
 
-fn result_column(table: &Table, at: usize, name: &str) -> ResultColumn {
-    let column = &table.columns[at];
+fn result_column(source: &Source<'_>, at: usize, name: &str) -> ResultColumn {
+    let (table, column) = (source.table, &source.table.columns[at]);
     let flags = match (table.primary_key.contains(&column.id), column.nullable) {
+        _ if source.is_optional => Vec::new(),
         (true, _) => vec!["pk", "nn"],
         (false, false) => vec!["nn"],
         (false, true) => Vec::new(),

@@ -1,28 +1,40 @@
-//! Recognises queries that select from one table, and finds the columns that they use. If a query
-//! contains anything that this module does not know, it is left to the planner.
+//! Recognises queries that select columns of tables, and finds these columns. If a query contains
+//! anything that this module does not know, it is left to the planner.
+
+use std::sync::Arc;
 
 use sql_catalog::session::Param;
 use sql_functions::values::convert;
 use sql_syntax::names::fold;
 use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident,
-    ObjectName, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, Select, SelectFlavor,
-    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableFactor, TableWithJoins,
-    Value as Literal,
+    JoinConstraint, JoinOperator, ObjectName, OrderBy, OrderByExpr, OrderByKind, OrderBySort,
+    Query, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableAlias,
+    TableFactor, TableWithJoins, Value as Literal,
 };
 use types::limits::COLUMNS_MAX;
 use types::schema::{KeyOrder, Table};
 
-use super::conditions::{self, Condition};
+use super::plain_joins::{Joins, Place, Source, has_one_row, place};
 use crate::corrections::syntax::result_names;
 use crate::corrections::syntax::row_limit::RowLimit;
 use crate::tables::keys::has_sort_key;
 
-/// A query of the form `SELECT … FROM t WHERE … ORDER BY … LIMIT …`.
-pub struct PlainSelect<'a> {
-    /// The name of the table in the query.
+/// Maximum number of joins in a query.
+const JOINS_MAX: usize = 4;
+
+/// A table as FROM names it.
+pub struct Relation<'a> {
     pub name: &'a ObjectName,
     alias: Option<&'a TableAlias>,
+    on: Option<&'a Expr>,
+    is_optional: bool,
+}
+
+/// A query of the form `SELECT … FROM t JOIN u ON … WHERE … ORDER BY … LIMIT …`.
+pub struct PlainSelect<'a> {
+    /// The tables. There is at least one.
+    pub relations: Vec<Relation<'a>>,
     select: &'a Select,
     order_by: &'a [OrderByExpr],
     limit: RowLimit,
@@ -30,13 +42,16 @@ pub struct PlainSelect<'a> {
     has_locks: bool,
 }
 
-/// The columns and rows that a query selects from its table.
+/// The columns and rows that a query selects. Positions are those in a joined row, which has the
+/// columns of all tables.
 pub struct Selected<'a> {
+    /// The tables in FROM.
+    pub sources: Vec<Source<'a>>,
     /// The columns of the result.
     pub output: Output,
-    /// The conditions for the rows. All of them must be true.
-    pub conditions: Vec<Condition<'a>>,
-    /// The positions in the table of the columns in ORDER BY.
+    /// The conditions for the rows of each table.
+    pub joins: Joins<'a>,
+    /// The positions of the columns in ORDER BY.
     pub order: Vec<(usize, KeyOrder)>,
     /// LIMIT and OFFSET.
     pub limit: RowLimit,
@@ -44,7 +59,7 @@ pub struct Selected<'a> {
 
 /// The columns of a result.
 pub enum Output {
-    /// Columns of the table, with their positions in the table and their names in the result.
+    /// Columns of the tables, with their positions and their names in the result.
     Columns(Vec<(usize, String)>),
     /// `SELECT 1`, with which clients ask whether there are rows.
     One(String),
@@ -87,11 +102,25 @@ impl<'a> PlainSelect<'a> {
         // A query with FOR UPDATE gets here only if it locks no rows. With OF, it could name a
         // table that does not exist, which only the planner reports.
         let names_no_table = locks.iter().all(|clause| clause.of.is_none());
-        let nothing_else = names_no_table && pipe_operators.is_empty() && joins.is_empty();
-        let (name, alias) = table_name(relation)?;
-        (nothing_else && is_plain(select)).then_some(PlainSelect {
-            name,
-            alias,
+        let joins_max = if locks.is_empty() { JOINS_MAX } else { 0 };
+        if !names_no_table || !pipe_operators.is_empty() || joins.len() > joins_max {
+            return None;
+        }
+        let mut relations = vec![Relation::of(relation, None, false)?];
+        for join in joins {
+            use JoinOperator::{Inner, Join, Left, LeftOuter};
+            let (Join(JoinConstraint::On(on))
+            | Inner(JoinConstraint::On(on))
+            | Left(JoinConstraint::On(on))
+            | LeftOuter(JoinConstraint::On(on))) = &join.join_operator
+            else {
+                return None;
+            };
+            let is_optional = matches!(join.join_operator, Left(_) | LeftOuter(_));
+            relations.push(Relation::of(&join.relation, Some(on), is_optional)?);
+        }
+        is_plain(select).then_some(PlainSelect {
+            relations,
             select,
             order_by,
             limit: RowLimit::of(query, params).ok()?,
@@ -99,45 +128,69 @@ impl<'a> PlainSelect<'a> {
         })
     }
 
-    /// Returns the SELECT if the query has no alias of its table, ORDER BY, LIMIT or locks.
+    /// Returns the SELECT if the query has no alias, join, ORDER BY, LIMIT or locks.
     pub fn without_clauses(&self) -> Option<&'a Select> {
         let has_order = !self.order_by.is_empty() || self.limit != RowLimit::default();
-        (self.alias.is_none() && !has_order && !self.has_locks).then_some(self.select)
+        let is_named = matches!(self.relations[..], [Relation { alias: None, .. }]);
+        (is_named && !has_order && !self.has_locks).then_some(self.select)
     }
 
-    /// Finds the columns of the query in its table. Returns None if the query does more than
-    /// comparing columns with constants, sorting by columns and returning them.
-    pub fn selected<'t>(&self, table: &'t Table, params: &[Param]) -> Option<Selected<'t>> {
+    /// Finds the columns of the query in its tables. Returns None if the query does more than
+    /// joining by keys, comparing columns with constants, sorting by columns and returning them.
+    pub fn selected<'t>(&self, tables: &'t [Arc<Table>], params: &[Param]) -> Option<Selected<'t>>
+    where
+        'a: 't,
+    {
+        let (mut sources, mut width) = (Vec::<Source<'t>>::new(), 0);
+        for (relation, table) in self.relations.iter().zip(tables) {
+            // If a table has an alias, its name cannot qualify columns.
+            let qualifier = match relation.alias {
+                Some(alias) => vec![fold(&alias.name)],
+                None => names(relation.name)?,
+            };
+            if sources
+                .iter()
+                .any(|of| of.qualifier.last() == qualifier.last())
+            {
+                return None;
+            }
+            sources.push(Source {
+                table,
+                qualifier,
+                start: width,
+                on: relation.on,
+                is_optional: relation.is_optional,
+            });
+            width += table.columns.len();
+        }
         // Comparing the names of very many columns, or sorting by them, would take long.
-        if self.select.projection.len() > COLUMNS_MAX || self.order_by.len() > table.columns.len() {
+        if self.select.projection.len() > COLUMNS_MAX || self.order_by.len() > width {
             return None;
         }
-        // If a table has an alias, its name cannot qualify columns.
-        let qualifier = match self.alias {
-            Some(alias) => vec![fold(&alias.name)],
-            None => names(self.name)?,
-        };
-        let output = self.output(table, &qualifier)?;
-        let conditions = match &self.select.selection {
-            Some(selection) => conditions::conditions(table, &qualifier, selection, params)?,
-            None => Vec::new(),
-        };
+        let output = self.output(&sources)?;
+        let joins = Joins::of(&sources, self.select.selection.as_ref(), params)?;
+        // Without ORDER BY, a hash join may return several rows in another order.
+        let has_order = joins.partners.is_empty()
+            || !self.order_by.is_empty()
+            || has_one_row(sources[joins.first].table, &joins.conditions, &|_| false);
         let order = self.order_by.iter();
-        let order = order.map(|term| sort_term(term, table, &qualifier, &output));
-        Some(Selected {
-            order: order.collect::<Option<_>>()?,
+        let order = order.map(|term| sort_term(term, &sources, &output));
+        let order = order.collect::<Option<_>>()?;
+        has_order.then_some(Selected {
+            sources,
             output,
-            conditions,
+            joins,
+            order,
             limit: self.limit,
         })
     }
 
-    fn output(&self, table: &Table, qualifier: &[String]) -> Option<Output> {
+    fn output(&self, sources: &[Source<'_>]) -> Option<Output> {
         let items = &self.select.projection;
         let (expr, alias) = match items.as_slice() {
             [SelectItem::UnnamedExpr(expr)] => (expr, None),
             [SelectItem::ExprWithAlias { expr, alias }] => (expr, Some(alias)),
-            _ => return columns(items, table, qualifier).map(Output::Columns),
+            _ => return columns(items, sources).map(Output::Columns),
         };
         let name = || alias.map_or_else(|| result_names::of_expr(expr), fold);
         match expr {
@@ -150,33 +203,40 @@ impl<'a> PlainSelect<'a> {
                 let is_supported = is_alone && !self.has_locks && counts_rows(call);
                 is_supported.then(|| Output::Count(name()))
             }
-            _ => columns(items, table, qualifier).map(Output::Columns),
+            _ => columns(items, sources).map(Output::Columns),
         }
     }
 }
 
-/// Returns the name and the alias of a table in FROM. Returns None for anything else.
-fn table_name(relation: &TableFactor) -> Option<(&ObjectName, Option<&TableAlias>)> {
-    match relation {
-        TableFactor::Table {
-            name,
-            alias,
-            args: None,
-            with_hints,
-            version: None,
-            with_ordinality: false,
-            partitions,
-            json_path: None,
-            sample: None,
-            index_hints,
-        } if with_hints.is_empty()
-            && partitions.is_empty()
-            && index_hints.is_empty()
-            && alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
-        {
-            Some((name, alias.as_ref()))
+impl<'a> Relation<'a> {
+    /// Returns None for anything other than the name of a table, with or without an alias.
+    fn of(relation: &'a TableFactor, on: Option<&'a Expr>, is_optional: bool) -> Option<Self> {
+        match relation {
+            TableFactor::Table {
+                name,
+                alias,
+                args: None,
+                with_hints,
+                version: None,
+                with_ordinality: false,
+                partitions,
+                json_path: None,
+                sample: None,
+                index_hints,
+            } if with_hints.is_empty()
+                && partitions.is_empty()
+                && index_hints.is_empty()
+                && alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
+            {
+                Some(Relation {
+                    name,
+                    alias: alias.as_ref(),
+                    on,
+                    is_optional,
+                })
+            }
+            _ => None,
         }
-        _ => None,
     }
 }
 
@@ -213,25 +273,22 @@ fn names(name: &ObjectName) -> Option<Vec<String>> {
 
 /// Returns the columns of a result. Returns None if one of them is not a plain column, or if two
 /// have the same name.
-fn columns(
-    items: &[SelectItem],
-    table: &Table,
-    qualifier: &[String],
-) -> Option<Vec<(usize, String)>> {
+fn columns(items: &[SelectItem], sources: &[Source<'_>]) -> Option<Vec<(usize, String)>> {
     let mut columns: Vec<(usize, String)> = Vec::new();
     for item in items {
         let (expr, alias): (&Expr, Option<&Ident>) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, None),
             SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
-            item if is_wildcard(item, qualifier) && columns.is_empty() => {
-                let all = table.columns.iter().enumerate();
+            item if columns.is_empty() => {
+                let mut meant = sources.iter().filter(|of| is_wildcard(item, &of.qualifier));
+                let source = meant.next().filter(|_| meant.next().is_none())?;
+                let all = (source.start..).zip(&source.table.columns);
                 columns = all.map(|(at, column)| (at, column.name.clone())).collect();
                 continue;
             }
             _ => return None,
         };
-        let column = conditions::column(table, qualifier, expr)?;
-        let at = table.columns.iter().position(|c| c.id == column.id)?;
+        let Place { at, column, .. } = place(sources, expr)?;
         let name = alias.map_or_else(|| column.name.clone(), fold);
         if columns.iter().any(|(_, other)| *other == name) {
             return None;
@@ -284,8 +341,7 @@ fn counts_rows(call: &Function) -> bool {
 /// sorted by the keys of this column.
 fn sort_term(
     term: &OrderByExpr,
-    table: &Table,
-    qualifier: &[String],
+    sources: &[Source<'_>],
     output: &Output,
 ) -> Option<(usize, KeyOrder)> {
     let descending = match &term.options.sort {
@@ -293,10 +349,10 @@ fn sort_term(
         Some(OrderBySort::Desc) => true,
         Some(OrderBySort::Using(_)) => return None,
     };
-    let column = conditions::column(table, qualifier, &term.expr)?;
-    let at = table.columns.iter().position(|of| of.id == column.id)?;
+    let Place { at, column, .. } = place(sources, &term.expr)?;
     // ORDER BY prefers the names of the result to those of the table.
     let is_renamed = match output {
+        _ if matches!(term.expr, Expr::CompoundIdentifier(_)) && sources.len() > 1 => false,
         Output::Columns(columns) => columns
             .iter()
             .any(|(other, name)| *name == column.name && *other != at),

@@ -1,5 +1,5 @@
 //! Reads `system.audit_log` in batches, so that a query reads no more lines than it needs. A filter
-//! on the time narrows the range of lines.
+//! on the time narrows the range of lines, and so does `ORDER BY timestamp DESC` with a LIMIT.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -10,13 +10,13 @@ use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::datasource::{TableProvider, TableType};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::expr::Between;
+use datafusion::logical_expr::expr::{Between, Sort};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use sql_catalog::audit::{self, Line};
-use storage::{KeyRange, Snapshot};
+use storage::{Direction, KeyRange, Read, Snapshot};
 use types::command::AuditSection;
 use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
@@ -41,16 +41,34 @@ const BATCH_LINES_MAX: usize = 1_024;
 const TIME: &str = "timestamp";
 
 /// The audit log in a snapshot.
+#[derive(Clone)]
 pub struct AuditLog {
     read: Arc<dyn Snapshot>,
     schema: SchemaRef,
+    /// Set if the query needs only this number of the newest lines.
+    newest: Option<usize>,
 }
 
 impl AuditLog {
     /// Creates the table. It contains all lines that retention has kept.
     pub fn new(read: Arc<dyn Snapshot>) -> AuditLog {
         let schema = schema_of(AUDIT_LOG);
-        AuditLog { read, schema }
+        AuditLog {
+            read,
+            schema,
+            newest: None,
+        }
+    }
+
+    /// Returns a table that has at least the first `limit` lines in this order, if it needs fewer
+    /// lines than this one.
+    pub fn first_by(&self, order: &[Sort], limit: usize) -> Option<AuditLog> {
+        let is_time = |term: &Sort| term.expr.try_as_col().is_some_and(|of| of.name == TIME);
+        let is_newest = order.first().is_some_and(|term| is_time(term) && !term.asc);
+        is_newest.then(|| AuditLog {
+            newest: Some(limit),
+            ..self.clone()
+        })
     }
 
     async fn plan_scan(
@@ -60,7 +78,12 @@ impl AuditLog {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let wanted = filters.iter().map(times).fold(ALL_TIMES, intersect);
+        let mut wanted = filters.iter().map(times).fold(ALL_TIMES, intersect);
+        if let Some(count) = self.newest
+            && let Some(time) = time_of_newest(&*self.read, count).map_err(external)?
+        {
+            wanted = intersect(wanted, time..=WallTimeUs::MAX);
+        }
         let mut ranges = Vec::new();
         for section in AuditSection::ALL {
             let range = match wanted == ALL_TIMES {
@@ -86,6 +109,24 @@ impl AuditLog {
         );
         Ok(Arc::new(scan?))
     }
+}
+
+/// Returns a time that at least `count` of the last lines have reached, unless there are fewer.
+fn time_of_newest(read: &dyn Read, count: usize) -> storage::Result<Option<WallTimeUs>> {
+    let mut times = Vec::new();
+    for section in AuditSection::ALL {
+        let mut range = audit::kept(read, section)?;
+        let last = audit::positions(read, &range, Direction::Reverse).take(count);
+        let Some((index, ordinal)) = last.last().transpose()? else {
+            continue;
+        };
+        range.start = storage::keys::catalog::audit(section, index, ordinal);
+        for line in audit::lines(read, &range) {
+            times.push(line?.record.timestamp);
+        }
+    }
+    times.sort_unstable();
+    Ok(times.into_iter().nth_back(count.saturating_sub(1)))
 }
 
 impl fmt::Debug for AuditLog {

@@ -5,7 +5,8 @@
 //! [`queues`] contain the largest of them, and [`rows`] converts their rows to Arrow.
 
 mod activity;
-mod audit;
+pub mod audit;
+mod by_names;
 pub mod cancel;
 mod constraints;
 mod grants;
@@ -18,6 +19,7 @@ mod schemas;
 pub mod sequence_row;
 mod statements;
 mod topic_limits;
+mod users;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -46,11 +48,12 @@ use grants::{GRANTS, grants};
 pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, ConsumerGroups};
 use queues::columns::{DELIVERIES, PENDING_MESSAGES};
-use row_owners::{ROW_OWNERS, SETTINGS, row_owners, settings};
+use row_owners::{ROW_OWNERS, SETTINGS, settings};
 use rows::{Builder, Columns, access_level, column_default, optional_number, optional_text};
 use schedules::{SCHEDULES, Schedules};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 use topic_limits::{TOPIC_LIMITS, topic_limits};
+use users::{USER_SETTINGS, USERS};
 
 /// The result of [`SystemFacts::pending_messages`].
 pub type PendingScan<'a> = Box<dyn Iterator<Item = storage::Result<PendingMessage>> + 'a>;
@@ -181,19 +184,6 @@ const VIEWS: Columns = &[
     ("namespace_id", DataType::Text),
     ("view_name", DataType::Text),
     ("definition", DataType::Text),
-];
-const USERS: Columns = &[
-    ("user_id", DataType::Text),
-    ("role", DataType::Text),
-    ("email", DataType::Text),
-    ("created_at", DataType::Timestamp),
-    ("updated_at", DataType::Timestamp),
-    ("is_locked_out", DataType::Boolean),
-];
-const USER_SETTINGS: Columns = &[
-    ("user_id", DataType::Text),
-    ("is_locked_out", DataType::Boolean),
-    ("user_max_bytes", DataType::BigInt),
 ];
 const TOPICS: Columns = &[
     ("topic_id", DataType::Text),
@@ -337,8 +327,8 @@ pub fn table(
         "constraints" => constraints(read, catalog, session),
         "grants" => grants(read, catalog, session),
         "views" => views(read, catalog, session),
-        "user_settings" => user_settings(read, catalog),
-        "users" => users(read, catalog, session),
+        "user_settings" => return Ok(Some(users::settings(snapshot, catalog))),
+        "users" => return Ok(Some(users::accounts(snapshot, catalog, session))),
         "topics" => topics(read, catalog, session),
         "topic_limits" => topic_limits(read, catalog),
         "topic_offsets" => topic_offsets(read, catalog, facts, session),
@@ -360,10 +350,7 @@ pub fn table(
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),
         "settings" => settings(read),
-        "row_owners" => {
-            let rows = row_owners(read, catalog);
-            Ok(rows.map_err(|failure| DataFusionError::External(Box::new(failure)))?)
-        }
+        "row_owners" => return Ok(Some(row_owners::table(snapshot, catalog))),
         "activity" => {
             let scope = ActivityScope::of(session);
             let rows = activity::ask(&**facts, &scope);
@@ -462,43 +449,6 @@ fn views(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage::
         }
     }
     Ok(rows)
-}
-
-fn users(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage::Result<Builder> {
-    let mut table = Builder::new(USERS);
-    let users = match session.role {
-        Role::Dba | Role::System => catalog.all_users(read)?,
-        // Other roles see only their own user.
-        Role::User | Role::Service => Vec::from_iter(catalog.user(read, session.user)?),
-    };
-    for user in users {
-        let user = user.record;
-        table.rows.push(vec![
-            text(&user.name),
-            text(user.role.as_str()),
-            optional_text(user.email.as_deref()),
-            Value::Timestamp(user.created_at),
-            Value::Timestamp(user.updated_at),
-            Value::Boolean(catalog.user_settings(read, &user.name)?.is_locked_out),
-        ]);
-    }
-    Ok(table)
-}
-
-/// Lists the names that are locked out or have their own limit. They need no accounts.
-fn user_settings(read: &dyn Read, catalog: &Catalog) -> storage::Result<Builder> {
-    let mut table = Builder::new(USER_SETTINGS);
-    for (name, settings) in catalog.all_user_settings(read)? {
-        let max_bytes = settings.max_bytes.and_then(|max| i64::try_from(max).ok());
-        if settings.is_locked_out || max_bytes.is_some() {
-            table.rows.push(vec![
-                text(&name),
-                Value::Boolean(settings.is_locked_out),
-                max_bytes.map_or(Value::Null, Value::BigInt),
-            ]);
-        }
-    }
-    Ok(table)
 }
 
 /// Lists the topics from which the session may consume. Shows only their routes from tables that

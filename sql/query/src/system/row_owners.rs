@@ -1,16 +1,20 @@
 //! `system.row_owners`: the users who have rows in USER and STREAM tables. They need no accounts.
 //! `system.settings` has their default limits.
 
+use std::sync::Arc;
+
+use datafusion::datasource::TableProvider;
 use sql_catalog::catalog::Catalog;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use storage::check::under;
 use storage::keys::{rows as keys, user_bytes};
 use storage::user_bytes::{ALL_COUNTED, ByteLimit, count, cursor, log_limit, split_count};
-use storage::{Direction, KeyRange, Read};
+use storage::{Direction, KeyRange, Read, Snapshot};
 use types::schema::Table;
 use types::value::{DataType, Value};
 
+use super::by_names::{ByNames, Names};
 use super::rows::{Builder, Columns, optional_number};
 use crate::tables::stored_rows::corrupt;
 
@@ -22,8 +26,14 @@ pub const ROW_OWNERS: Columns = &[
     ("max_bytes", DataType::BigInt),
 ];
 
+/// Returns `system.row_owners`.
+pub fn table(read: &Arc<dyn Snapshot>, catalog: &Catalog) -> Arc<dyn TableProvider> {
+    let (read, catalog) = (Arc::clone(read), catalog.clone());
+    ByNames::table(ROW_OWNERS, move |names| row_owners(&*read, &catalog, names))
+}
+
 /// Reads the first row of each owner. The bytes are NULL until apply has counted them.
-pub fn row_owners(read: &dyn Read, catalog: &Catalog) -> Result<Builder> {
+fn row_owners(read: &dyn Read, catalog: &Catalog, names: Names<'_>) -> Result<Builder> {
     let mut rows = Builder::new(ROW_OWNERS);
     let default = ByteLimit::load(read)?.and_then(|limit| limit.default);
     let is_counted = cursor(read)?.is_some_and(|next| next == ALL_COUNTED);
@@ -38,6 +48,10 @@ pub fn row_owners(read: &dyn Read, catalog: &Catalog) -> Result<Builder> {
         Ok(())
     };
     for table in catalog.all_tables(read)?.iter().map(|found| &found.record) {
+        let differs = |column: &str, own: &str| names.of(column).is_some_and(|name| name != own);
+        if differs("namespace_id", &table.namespace) || differs("table_name", &table.name) {
+            continue;
+        }
         if !table.kind.has_owner() {
             if table.is_temporary() {
                 for pair in under(read, &user_bytes::table_prefix(table.storage_id())) {
@@ -46,13 +60,19 @@ pub fn row_owners(read: &dyn Read, catalog: &Catalog) -> Result<Builder> {
             }
             continue;
         }
-        let mut range = KeyRange::prefix(&keys::table_prefix(table.storage_id()));
+        let mut range = KeyRange::prefix(&match names.of("user_id") {
+            Some(user) => keys::owner_prefix(table.storage_id(), Some(user)),
+            None => keys::table_prefix(table.storage_id()),
+        });
         while let Some((key, _)) = read.scan(&range, Direction::Forward).next().transpose()? {
             let (id, owner, _) = keys::split_row(&key).map_err(|_| corrupt(table, &key))?;
             let after = KeyRange::prefix(&keys::owner_prefix(id, owner.as_deref())).end;
             add(table, owner.unwrap_or_default())?;
             let Some(after) = after else { break };
             range.start = after;
+            if range.is_empty() {
+                break;
+            }
         }
     }
     Ok(rows)

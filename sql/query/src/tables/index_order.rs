@@ -1,268 +1,210 @@
-//! Reads the rows of `ORDER BY … LIMIT` in the order of a key, so that a query reads only the rows
-//! that it returns.
-//!
-//! DataFusion removes a sort if the rows are sorted by the primary key. This module does so for
-//! indexes, and for the primary key in cases that DataFusion misses, such as `WHERE a = 1 ORDER BY
-//! b DESC`.
+//! Finds the keys that have the rows in a wanted order, so that a query with a LIMIT reads only the
+//! rows that it returns. Reads no data.
 
-use std::sync::Arc;
-
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{DFSchema, Result};
-use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::common::Column;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Sort as Term;
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Sort, lit};
+use sql_catalog::failure::Result;
 use sql_functions::values::convert;
 use storage::{Direction, KeyRange};
-use types::schema::Table;
-use types::value::Value;
+use types::schema::{KeyOrder, Table};
+use types::value::{DataType, Value};
 
+use super::bounds::bounds;
 use super::implied;
-use super::keys::{IndexKeys, KeyPart, TableKeys, bare, has_sort_key};
-use super::provider::StoredTable;
-use super::ranges::{self, Allowed, Bound};
-use super::reader::{BATCH_ROWS_MAX, OrderedPath, Path};
+use super::keys::{KeyPart, TableKeys, compared, has_sort_key};
+use super::lookups::{Lookup, with_value};
+use super::ranges::with_policies;
+use super::reader::{BATCH_ROWS_MAX, Path};
 use super::row_reader::RowAccess;
-use crate::plan_visitors::transform_plan;
+use super::ways::{Choices, Way, all_keys};
 
-/// The largest LIMIT for which rows are read in the order of a key. For more rows, looking each of
-/// them up takes longer than sorting.
-const LIMIT_MAX: usize = 10_000;
-
-/// Removes sorts if the rows can be read in the order of a key instead. The plan must be optimized.
-pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
-    transform_plan(plan, |node| {
-        let LogicalPlan::Sort(Sort {
-            expr,
-            input,
-            fetch: Some(limit),
-        }) = &node
-        else {
-            return Ok(Transformed::no(node));
-        };
-        let limit = *limit;
-        let wanted = Wanted {
-            order: expr.clone(),
-            filters: Vec::new(),
-            limit,
-        };
-        let replaced = match limit <= LIMIT_MAX {
-            true => sorted(input, wanted)?,
-            false => None,
-        };
-        Ok(match replaced {
-            Some(input) => Transformed::yes(LogicalPlan::Limit(Limit {
-                skip: None,
-                fetch: Some(Box::new(lit(limit as i64))),
-                input: Arc::new(input),
-            })),
-            None => Transformed::no(node),
-        })
-    })
-    .data()
+/// An order of the rows of one table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Hash)]
+pub enum Order {
+    /// The terms of ORDER BY, without the table's name; see [`super::keys::bare`]. If there are
+    /// none, any order will do.
+    By(Vec<Term>),
+    /// The order of the keys of the rows.
+    Keys { descending: bool },
 }
 
-/// Returns the plan with its rows in the wanted order, or None if no key has this order.
-fn sorted(plan: &LogicalPlan, wanted: Wanted) -> Result<Option<LogicalPlan>> {
-    match plan {
-        LogicalPlan::Projection(node) => {
-            let below = wanted.below(&node.schema, |at| node.expr[at].clone().unalias())?;
-            let Some(input) = sorted(&node.input, below)? else {
-                return Ok(None);
-            };
-            let mut node = node.clone();
-            node.input = Arc::new(input);
-            Ok(Some(LogicalPlan::Projection(node)))
-        }
-        LogicalPlan::SubqueryAlias(node) => {
-            let columns = node.input.schema();
-            let below = wanted.below(&node.schema, |at| {
-                Expr::Column(columns.qualified_field(at).into())
-            })?;
-            let Some(input) = sorted(&node.input, below)? else {
-                return Ok(None);
-            };
-            let mut node = node.clone();
-            node.input = Arc::new(input);
-            Ok(Some(LogicalPlan::SubqueryAlias(node)))
-        }
-        LogicalPlan::Filter(node) => {
-            let mut wanted = wanted;
-            let filters = split_conjunction(&node.predicate).into_iter().cloned();
-            wanted.filters.extend(filters);
-            let Some(input) = sorted(&node.input, wanted)? else {
-                return Ok(None);
-            };
-            let mut node = node.clone();
-            node.input = Arc::new(input);
-            Ok(Some(LogicalPlan::Filter(node)))
-        }
-        LogicalPlan::TableScan(node) if node.fetch.is_none() && node.skip.is_none() => {
-            let provider = source_as_provider(&node.source)?;
-            let Some(stored) = provider.downcast_ref::<StoredTable>() else {
-                return Ok(None);
-            };
-            let wanted = wanted.bare(&stored.table)?;
-            let Some(path) = wanted.path(&stored.access, &stored.keys) else {
-                return Ok(None);
-            };
-            let mut node = node.clone();
-            node.source = provider_as_source(Arc::new(stored.in_order(path)));
-            Ok(Some(LogicalPlan::TableScan(node)))
-        }
-        _ => Ok(None),
+impl Order {
+    /// Returns true if any order will do.
+    pub fn is_any(&self) -> bool {
+        matches!(self, Order::By(terms) if terms.is_empty())
     }
-}
 
-/// The rows that a query needs, as expressions over the columns of a node of its plan.
-pub struct Wanted {
-    /// The terms of ORDER BY.
-    pub order: Vec<Term>,
-    /// The conditions that all rows satisfy.
-    pub filters: Vec<Expr>,
-    /// Number of rows.
-    pub limit: usize,
-}
-
-impl Wanted {
-    fn map(self, replace: impl Fn(Expr) -> Result<Expr>) -> Result<Wanted> {
-        let order = self.order.into_iter().map(|term| {
-            Ok(Term {
-                expr: replace(term.expr)?,
-                ..term
-            })
-        });
-        Ok(Wanted {
-            order: order.collect::<Result<_>>()?,
-            filters: self
-                .filters
-                .into_iter()
-                .map(&replace)
-                .collect::<Result<_>>()?,
-            limit: self.limit,
+    /// Returns false if no key has this order, whatever the filters are.
+    pub fn may_have_key(&self, keys: &TableKeys) -> bool {
+        let Order::By(terms) = self else { return true };
+        terms.first().is_none_or(|first| {
+            let mut parts = all_keys(keys).flat_map(|(_, parts)| parts);
+            parts.any(|part| part.expr == first.expr && is_sortable(part.data_type))
         })
     }
 
-    /// Converts expressions over the columns of a node to expressions over the columns of its
-    /// input. `meaning` returns the expression for the column at a position.
-    fn below(self, schema: &DFSchema, meaning: impl Fn(usize) -> Expr) -> Result<Wanted> {
-        self.map(|expr| {
-            expr.transform_up(|expr| match &expr {
-                Expr::Column(column) => {
-                    let position = schema.index_of_column(column)?;
-                    Ok(Transformed::yes(meaning(position)))
+    /// Returns the position and the order of the column of each term. Returns `None` unless all
+    /// terms are columns.
+    pub fn columns(&self, table: &Table) -> Option<Vec<(usize, KeyOrder)>> {
+        let Order::By(terms) = self else {
+            return Some(Vec::new());
+        };
+        let column = |term: &Term| {
+            let name = &term.expr.column_refs().into_iter().next()?.name;
+            let at = table.columns.iter().position(|of| of.name == *name)?;
+            let data_type = table.columns[at].data_type;
+            let plain = compared(Expr::Column(Column::new_unqualified(name)), data_type).ok()?;
+            let order = KeyOrder {
+                descending: !term.asc,
+                nulls_first: term.nulls_first,
+            };
+            (plain == term.expr && is_sortable(data_type)).then_some((at, order))
+        };
+        terms.iter().map(column).collect()
+    }
+}
+
+fn is_sortable(data_type: DataType) -> bool {
+    has_sort_key(data_type) || convert::sorts_like_keys(data_type)
+}
+
+/// The ways to the first rows that pass some filters.
+pub struct Ordered<'a> {
+    /// The ways that have the order, each with its runs. A run is a path whose rows are sorted.
+    /// There is at least one way.
+    pub ways: Vec<(Way<'a>, Vec<Path>)>,
+    /// The ways that lack the order, but may find fewer rows.
+    pub rivals: Vec<Way<'a>>,
+}
+
+impl<'a> Ordered<'a> {
+    /// Returns the ways to the owner's rows, or `None` if no key has the order. The filters must
+    /// not contain the table's name; see [`super::keys::bare`].
+    ///
+    /// # Errors
+    /// If the statement takes too long.
+    pub fn new(
+        access: &RowAccess,
+        keys: &'a TableKeys,
+        filters: &[Expr],
+        order: &Order,
+    ) -> Result<Option<Ordered<'a>>> {
+        let own = Ordered::by_filters(access, keys, filters, order)?;
+        if access.filter().is_none() {
+            return Ok(own);
+        }
+        // Hidden rows would decide between several ways, and a user can observe the decision.
+        let own = own.filter(|own| own.ways.len() == 1 && own.rivals.is_empty());
+        let all = Ordered::by_filters(access, keys, &with_policies(access, filters), order)?;
+        let all = all.filter(|all| all.ways.len() == 1 && (all.rivals.is_empty() || own.is_some()));
+        let without_rivals = |mut all: Ordered<'a>| {
+            all.rivals.clear();
+            all
+        };
+        Ok(all.map(without_rivals).or(own))
+    }
+
+    fn by_filters(
+        access: &RowAccess,
+        keys: &'a TableKeys,
+        filters: &[Expr],
+        order: &Order,
+    ) -> Result<Option<Ordered<'a>>> {
+        let choices = Choices::new(access, keys, filters)?;
+        let sorting = Sorting { keys, order };
+        let mut ways = Vec::new();
+        for way in choices.ways(&|lookup, filters| sorting.of(lookup, filters).is_some()) {
+            let (mut runs, mut has_strays) = (Vec::new(), false);
+            if order.is_any() {
+                runs.push(Path::rows(way.ranges()));
+            } else {
+                for (at, lookup) in way.0.iter().enumerate() {
+                    let sorted = sorting.of(lookup, &choices.filters_of(&way, at));
+                    has_strays |= sorted.is_some_and(|sorted| sorted.has_strays);
+                    runs.extend(sorted.into_iter().flat_map(|sorted| sorted.runs(lookup)));
                 }
-                _ => Ok(Transformed::no(expr)),
-            })
-            .data()
+            }
+            if runs.len() <= 1 || (!has_strays && order.columns(access.table()).is_some()) {
+                ways.push((way, runs));
+            }
+        }
+        let mut rivals = choices.helpful();
+        rivals.retain(|rival| !ways.iter().any(|(way, _)| way.replaces(rival)));
+        // Nothing is gained by an order if a few keys find all rows.
+        let are_few = rivals.iter().any(|way| way.0.iter().all(Lookup::is_point));
+        Ok((!ways.is_empty() && !are_few).then_some(Ordered { ways, rivals }))
+    }
+
+    /// Returns the names of the indexes of the most promising way.
+    pub fn indexes(&self) -> Vec<String> {
+        self.ways[0].0.indexes()
+    }
+
+    /// Returns a path with all rows in their order, if nothing else needs to be tried.
+    pub fn only_path(&self, filters: &[Expr], limit: usize) -> Option<Path> {
+        let ([(way, runs)], []) = (&self.ways[..], &self.rivals[..]) else {
+            return None;
+        };
+        let ([lookup], [run]) = (&way.0[..], &runs[..]) else {
+            return None;
+        };
+        // Unless an index begins with a fixed value, another filter may reject most of the table.
+        let is_served = |filter: &Expr| {
+            let is_first = bounds(lookup.parts, filter).iter().any(|of| of.part == 0);
+            is_first || lookup.condition().contains(filter)
+        };
+        let suits = lookup.index.is_none() || lookup.listed > 0 || filters.iter().all(is_served);
+        suits.then(|| Path {
+            batch_rows: limit.clamp(1, BATCH_ROWS_MAX),
+            ..run.clone()
         })
     }
-
-    fn bare(self, table: &Table) -> Result<Wanted> {
-        self.map(|expr| bare(expr, table))
-    }
-
-    /// Returns the path that reads the owner's rows in the wanted order, and few other rows, if
-    /// there is one. The expressions must not contain the table's name; see [`bare`].
-    pub fn path(&self, access: &RowAccess, keys: &TableKeys) -> Option<OrderedPath> {
-        let by_rows = Key::new(&keys.primary_key, keys, &self.filters);
-        let suits = |filter: &Expr| by_rows.covers(filter) || by_rows.is_better(filter);
-        if self.filters.iter().all(suits)
-            && let Some((ranges, direction)) = by_rows.sorted(&access.prefix(), self)
-        {
-            return Some(self.ordered(ranges, direction, None));
-        }
-        let by_index = |index: &IndexKeys| {
-            if !implied::all(&index.condition, &self.filters) {
-                return None;
-            }
-            let key = Key::new(&index.parts, keys, &self.filters);
-            // Unless the key begins with a fixed value, the scan may read the whole index, and the
-            // filter might reject most of its rows.
-            let suits = |filter: &Expr| {
-                key.covers(filter)
-                    || index.condition.contains(filter)
-                    || (key.equal > 0 && key.is_better(filter))
-            };
-            if !self.filters.iter().all(suits) {
-                return None;
-            }
-            let prefix = ranges::entries_prefix(access, index);
-            let (ranges, direction) = key.sorted(&prefix, self)?;
-            let name = Some(index.name.clone());
-            Some(self.ordered(ranges, direction, name))
-        };
-        keys.indexes.iter().find_map(by_index)
-    }
-
-    fn ordered(
-        &self,
-        ranges: Vec<KeyRange>,
-        direction: Direction,
-        index: Option<String>,
-    ) -> OrderedPath {
-        OrderedPath {
-            path: Path {
-                ranges,
-                direction,
-                batch_rows: self.limit.clamp(1, BATCH_ROWS_MAX),
-            },
-            index,
-            is_fixed: true,
-        }
-    }
 }
 
-/// A key in whose order the rows can be read.
-struct Key<'a> {
-    parts: &'a [KeyPart],
-    /// All keys of the table. An index entry ends with the primary key, which continues the order.
+/// Compares the order of lookups with the wanted one.
+struct Sorting<'a> {
+    /// An index entry ends with the primary key, which continues the order.
     keys: &'a TableKeys,
-    bounds: Vec<Bound>,
-    /// Number of leading values that are the same in all wanted rows.
-    equal: usize,
+    order: &'a Order,
 }
 
-impl<'a> Key<'a> {
-    fn new(parts: &'a [KeyPart], keys: &'a TableKeys, filters: &[Expr]) -> Key<'a> {
-        let bounds = ranges::all_bounds(parts, filters);
-        let equal = (0..parts.len()).take_while(|part| single(&bounds, *part).is_some());
-        Key {
-            parts,
-            keys,
-            equal: equal.count(),
-            bounds,
-        }
+/// How a lookup must be read to have the wanted order.
+#[derive(Clone, Copy)]
+struct Sorted {
+    /// True if only the keys with the same prefix are in order.
+    is_by_prefix: bool,
+    is_reverse: bool,
+    /// Set if the index has the NULLs of the first differing part at the wrong end. True if they
+    /// are wanted first.
+    nulls_first: Option<bool>,
+    /// True if rows with NULL are out of order. The filters reject them, but they would hold back
+    /// their run in a merge.
+    has_strays: bool,
+}
+
+impl Sorting<'_> {
+    fn of(&self, lookup: &Lookup<'_>, filters: &[&Expr]) -> Option<Sorted> {
+        let after = |fixed: usize| match self.order {
+            Order::By(terms) => self.by_terms(lookup, fixed, terms, filters),
+            Order::Keys { descending } => self.by_keys(lookup, fixed, *descending),
+        };
+        after(lookup.single).or_else(|| after(lookup.listed))
     }
 
-    /// Returns true if the filter limits the range of this key that is read.
-    fn covers(&self, filter: &Expr) -> bool {
-        let bounds = ranges::bounds(self.parts, filter);
-        bounds.iter().any(|bound| bound.part <= self.equal)
-    }
-
-    /// Returns true if no other key can find the rows that pass the filter. Otherwise it may be
-    /// faster to find them by the other key, and to sort them.
-    fn is_better(&self, filter: &Expr) -> bool {
-        match self.equal {
-            0 => !ranges::narrows(self.keys, filter),
-            _ => !ranges::leads(self.keys, filter),
-        }
-    }
-
-    /// Returns the ranges and the direction in which the key must be read to return the rows in the
-    /// wanted order. Returns None if it cannot.
-    fn sorted(&self, prefix: &[u8], wanted: &Wanted) -> Option<(Vec<KeyRange>, Direction)> {
-        let mut known: Vec<&Expr> = self.parts[..self.equal]
-            .iter()
-            .map(|part| &part.expr)
-            .collect();
-        let rest = self.parts[self.equal..].iter();
-        let mut rest = rest.chain(&self.keys.primary_key);
-        let mut is_reverse = None;
-        let mut moved_nulls = None;
-        for term in &wanted.order {
+    /// `fixed` is the number of leading parts that are the same within a run.
+    fn by_terms(
+        &self,
+        lookup: &Lookup<'_>,
+        fixed: usize,
+        terms: &[Term],
+        filters: &[&Expr],
+    ) -> Option<Sorted> {
+        let (known, rest) = lookup.parts.split_at(fixed);
+        let mut known: Vec<&Expr> = known.iter().map(|part| &part.expr).collect();
+        let mut rest = rest.iter().chain(&self.keys.primary_key);
+        let (mut is_reverse, mut nulls_first, mut has_strays) = (None, None, false);
+        for term in terms {
             if known.contains(&&term.expr) {
                 continue;
             }
@@ -273,82 +215,99 @@ impl<'a> Key<'a> {
                 // No two rows have the same primary key, so further terms do not change the order.
                 break;
             };
-            let is_sorted =
-                has_sort_key(part.data_type) || convert::sorts_like_keys(part.data_type);
             let reversed = term.asc == part.order.descending;
             let is_first = is_reverse.is_none();
             if part.expr != term.expr
-                || !is_sorted
+                || !is_sortable(part.data_type)
                 || *is_reverse.get_or_insert(reversed) != reversed
             {
                 return None;
             }
-            let nulls_first = part.order.nulls_first != reversed;
-            if part.is_nullable && nulls_first != term.nulls_first {
+            if part.is_nullable && (part.order.nulls_first != reversed) != term.nulls_first {
                 let is_set = Expr::IsNotNull(Box::new(part.expr.clone()));
-                if !implied::all(&[is_set], &wanted.filters) {
-                    let is_limited = self.bounds.iter().any(|bound| bound.part == self.equal);
-                    if !is_first || is_limited {
-                        return None;
-                    }
-                    moved_nulls = Some((part, term.nulls_first));
+                let is_next = lookup
+                    .parts
+                    .get(fixed)
+                    .is_some_and(|of| of.expr == part.expr);
+                let is_bounded = is_next && (fixed < lookup.listed || !lookup.limits.is_empty());
+                if filters.iter().any(|of| implied::implies(of, &is_set)) {
+                    has_strays |= !is_bounded || fixed < lookup.listed;
+                } else if is_first && is_next && !is_bounded {
+                    nulls_first = Some(term.nulls_first);
+                } else {
+                    return None;
                 }
             }
             known.push(&part.expr);
         }
-        let is_reverse = is_reverse.unwrap_or(false);
-        let ranges = match moved_nulls {
-            Some((part, nulls_first)) => self.apart(prefix, part, nulls_first)?,
-            None => {
-                let mut ranges = ranges::key_ranges(prefix.to_vec(), self.parts, &self.bounds);
-                if is_reverse {
-                    ranges.reverse();
-                }
-                ranges
-            }
-        };
-        let direction = match is_reverse {
-            true => Direction::Reverse,
-            false => Direction::Forward,
-        };
-        Some((ranges, direction))
+        Some(Sorted {
+            is_by_prefix: fixed > lookup.single,
+            is_reverse: is_reverse.unwrap_or(false),
+            nulls_first,
+            has_strays,
+        })
     }
 
-    /// Returns a range for the rows with NULL in `part` and one for all others, in the order that
-    /// `nulls_first` asks for. `part` is the first value of the key that differs between the wanted
-    /// rows.
-    fn apart(&self, prefix: &[u8], part: &KeyPart, nulls_first: bool) -> Option<Vec<KeyRange>> {
-        let mut prefix = prefix.to_vec();
-        for (position, part) in self.parts[..self.equal].iter().enumerate() {
-            prefix = ranges::with_value(&prefix, single(&self.bounds, position)?, part.order);
-        }
-        let all = KeyRange::prefix(&prefix);
-        let nulls = KeyRange::prefix(&ranges::with_value(&prefix, &Value::Null, part.order));
-        let others = match part.order.nulls_first {
-            true => KeyRange {
-                start: nulls.end.clone()?,
-                end: all.end,
-            },
-            false => KeyRange {
-                start: all.start,
-                end: Some(nulls.start.clone()),
-            },
+    /// Entries with equal values are sorted by the keys of their rows.
+    fn by_keys(&self, lookup: &Lookup<'_>, fixed: usize, descending: bool) -> Option<Sorted> {
+        let (rest, key) = (&lookup.parts[fixed..], &self.keys.primary_key);
+        let follows_key = |descending: bool| {
+            let mut pairs = rest.iter().zip(key);
+            pairs.all(|(part, key)| part.expr == key.expr && part.order.descending == descending)
         };
-        Some(match nulls_first {
-            true => vec![nulls, others],
-            false => vec![others, nulls],
+        let ascends = lookup.index.is_none() || (rest.len() <= key.len() && follows_key(false));
+        (ascends || (rest.len() == key.len() && follows_key(true))).then_some(Sorted {
+            is_by_prefix: fixed > lookup.single,
+            is_reverse: ascends == descending,
+            has_strays: false,
+            nulls_first: None,
         })
     }
 }
 
-/// Returns the only value that the bounds allow for a part of a key.
-fn single(bounds: &[Bound], part: usize) -> Option<&Value> {
-    let mut here = bounds.iter().filter(|bound| bound.part == part);
-    here.find_map(|bound| match &bound.allows {
-        Allowed::OneOf(values) => match values.as_slice() {
-            [value] => Some(value),
-            _ => None,
-        },
-        _ => None,
-    })
+impl Sorted {
+    fn runs(self, lookup: &Lookup<'_>) -> Vec<Path> {
+        let directed = |ranges: Vec<KeyRange>| match self.is_reverse {
+            true => Path::rows(ranges).reversed(),
+            false => Path::rows(ranges),
+        };
+        let prefixes = lookup.prefixes.iter();
+        match self.nulls_first {
+            Some(first) => {
+                let (part, direction) = (&lookup.parts[lookup.listed], self.direction());
+                let run = |prefix: &Vec<u8>| Path {
+                    direction,
+                    ..Path::rows(apart(prefix, part, first))
+                };
+                prefixes.map(run).collect()
+            }
+            None if self.is_by_prefix => {
+                let ranges = prefixes.map(|prefix| Vec::from_iter(lookup.range(prefix)));
+                ranges.map(directed).collect()
+            }
+            None => vec![directed(lookup.ranges())],
+        }
+    }
+
+    fn direction(self) -> Direction {
+        match self.is_reverse {
+            true => Direction::Reverse,
+            false => Direction::Forward,
+        }
+    }
+}
+
+/// Returns a range for the keys with NULL in the part after `prefix` and one for all others, in the
+/// order that `nulls_first` asks for.
+fn apart(prefix: &[u8], part: &KeyPart, nulls_first: bool) -> Vec<KeyRange> {
+    let mut others = KeyRange::prefix(prefix);
+    let nulls = KeyRange::prefix(&with_value(prefix, &Value::Null, part.order));
+    match (part.order.nulls_first, &nulls.end) {
+        (true, Some(end)) => others.start.clone_from(end),
+        _ => others.end = Some(nulls.start.clone()),
+    }
+    match nulls_first {
+        true => vec![nulls, others],
+        false => vec![others, nulls],
+    }
 }

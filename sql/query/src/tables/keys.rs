@@ -60,6 +60,9 @@ pub struct IndexKeys {
     pub unique: bool,
     /// The indexed values.
     pub parts: Vec<KeyPart>,
+    /// The same, followed by the primary key if every entry continues with it and that can narrow a
+    /// range further.
+    pub entry: Vec<KeyPart>,
     /// The conditions that a row must satisfy to be in the index. All of them must be true. They do
     /// not contain the table's name; see [`bare`].
     pub condition: Vec<Expr>,
@@ -124,19 +127,19 @@ impl TableKeys {
             })
         };
         let columns = table.primary_key.iter().filter_map(|id| table.column(*id));
-        let primary_key: Result<Vec<_>> = columns.map(part).collect();
+        let primary_key: Vec<KeyPart> = columns.map(part).collect::<Result<_>>()?;
         let is_usable =
             |index: &&Index| index.is_complete() && !index.all_owners && index.has_entries();
         let (mut indexes, mut stale) = (Vec::new(), Vec::new());
         for index in table.indexes.iter().filter(is_usable) {
-            let keys = index_keys(plan, table, index)?;
+            let keys = index_keys(plan, table, index, &primary_key)?;
             match index.staleness {
                 None => indexes.extend(keys),
                 Some(_) => stale.extend(keys),
             }
         }
         Ok(TableKeys {
-            primary_key: primary_key?,
+            primary_key,
             indexes,
             stale,
         })
@@ -146,7 +149,12 @@ impl TableKeys {
 /// Returns the keys of an index, or `None` if queries cannot use it. Either only earlier versions
 /// of the server accepted its expressions, or the table lacks one of its columns, because a view
 /// reads the table as it was earlier.
-fn index_keys(plan: PlanText<'_>, table: &Table, index: &Index) -> Result<Option<IndexKeys>> {
+fn index_keys(
+    plan: PlanText<'_>,
+    table: &Table,
+    index: &Index,
+    key: &[KeyPart],
+) -> Result<Option<IndexKeys>> {
     if index.has_outdated_extract() || index.has_normalized_json() {
         return Ok(None);
     }
@@ -181,7 +189,12 @@ fn index_keys(plan: PlanText<'_>, table: &Table, index: &Index) -> Result<Option
     };
     // Remove conditions that are always true, such as `id IS NOT NULL` for a column without NULLs.
     condition.retain(|operand| *operand != lit(true));
+    let has_key = parts
+        .iter()
+        .any(|part| key.iter().any(|of| of.expr == part.expr));
+    let rest = key.iter().filter(|_| !index.unique && !has_key);
     Ok(Some(IndexKeys {
+        entry: parts.iter().chain(rest).cloned().collect(),
         id: index.id,
         name: index.name.clone(),
         unique: index.unique,

@@ -2,20 +2,31 @@
 //!
 //! - [`row_reader`] reads rows and decides which are visible. [`stored_rows`] describes them, and
 //!   [`row_filter`] the conditions of policies.
-//! - [`provider`] lets DataFusion scan a table, and [`reader`] puts its rows into batches.
-//! - [`keys`] describes the keys of a table, and [`ranges`] converts filters to ranges of keys.
-//!   [`implied`] proves that a partial index has all rows of a query, and [`indexed_rows`] finds
-//!   the rows of index entries.
-//! - [`index_order`] reads rows in the order of a key, so that they need no sort.
+//! - [`provider`] lets DataFusion [`scan`] a table, and [`reader`] puts its rows into batches.
+//! - [`keys`] describes the keys of a table. [`bounds`] converts filters to values, [`lookups`]
+//!   converts these to ranges of one key, and [`ways`] combines such lookups. [`implied`] proves
+//!   that a partial index has all rows of a query.
+//! - [`ranges`] finds all rows by the way that wins a [`race`].
+//! - [`first_rows`] finds the operators that need only the first rows of a table. [`index_order`]
+//!   knows the ways that have their order, [`feed`] reads them in portions, and [`rounds`] runs the
+//!   operators for each portion.
+//! - [`join_lookups`] narrows the scans of a join to the partners of its other side.
 
+pub mod bounds;
+pub mod feed;
+pub mod first_rows;
 pub mod implied;
 pub mod index_order;
-mod indexed_rows;
 pub mod join_lookups;
 pub mod keys;
+mod lookups;
 pub mod provider;
+mod race;
 pub mod ranges;
 pub mod reader;
+pub mod rounds;
 pub mod row_filter;
 pub mod row_reader;
+mod scan;
 pub mod stored_rows;
+mod ways;

@@ -1,6 +1,7 @@
 //! Reads stored rows in batches for DataFusion.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use datafusion::common::{DataFusionError, Result};
 use sql_catalog::work;
 use sql_functions::values::convert::ColumnBuilder;
 use sql_functions::values::lists;
-use storage::{Direction, KeyRange, Snapshot};
+use storage::{Direction, KeyRange, Pair, Read, Snapshot};
+use types::schema::Table;
 use types::value::Value;
 
 use super::row_reader::{RowAccess, RowReader};
@@ -55,14 +57,23 @@ impl Path {
     }
 }
 
-/// The keys that a scan reads, and the index that they come from.
+/// A row that has been found before the scan.
 #[derive(Clone, Debug)]
-pub struct OrderedPath {
-    pub path: Path,
-    /// Name of the index that has determined the keys.
-    pub index: Option<String>,
-    /// True if the query depends on the order of the rows.
-    pub is_fixed: bool,
+pub struct FoundRow {
+    pub key: Vec<u8>,
+    /// The stored value, unless it must be read again.
+    pub stored: Option<Vec<u8>>,
+}
+
+impl FoundRow {
+    /// Returns the key with the stored value.
+    pub fn into_pair(self, read: &dyn Read, table: &Table) -> storage::Result<Pair> {
+        let stored = match self.stored {
+            Some(stored) => stored,
+            None => (read.get(&self.key)?).ok_or_else(|| corrupt(table, &self.key))?,
+        };
+        Ok((self.key, stored))
+    }
 }
 
 /// Reads the rows on a path, in order.
@@ -73,6 +84,10 @@ pub struct Reader {
     projection: Vec<usize>,
     /// The path. The next range to read is last.
     path: Path,
+    /// The rows that come before those on the path. The next one is last.
+    found: Vec<FoundRow>,
+    /// The keys of rows to leave out.
+    skipped: Option<Arc<HashSet<Vec<u8>>>>,
     /// Number of rows that the limit still allows.
     limit_left: usize,
     /// Size of the rows of all batches so far, in storage.
@@ -100,10 +115,25 @@ impl Reader {
             rows: rows.only(projection.clone()).map_err(external)?,
             projection,
             path,
+            found: Vec::new(),
+            skipped: None,
             limit_left: limit.unwrap_or(usize::MAX),
             scanned_bytes: 0,
             schema,
         })
+    }
+
+    /// Makes the reader return these rows first.
+    pub fn starting_with(mut self, mut rows: Vec<FoundRow>) -> Reader {
+        rows.reverse();
+        self.found = rows;
+        self
+    }
+
+    /// Makes the reader leave out the rows with these keys.
+    pub fn without(mut self, keys: Arc<HashSet<Vec<u8>>>) -> Reader {
+        self.skipped = Some(keys);
+        self
     }
 
     /// Returns the next batch, or None at the end.
@@ -117,7 +147,16 @@ impl Reader {
             bytes: 0,
             rows_max: self.path.batch_rows.min(self.limit_left),
         };
-        while let Some(mut range) = self.path.ranges.pop() {
+        while !batch.is_full()
+            && let Some(row) = self.found.pop()
+        {
+            let pair = row.into_pair(&*self.read, self.rows.access.table());
+            let (key, stored) = pair.map_err(external)?;
+            self.add_found(&key, &stored, &mut batch)?;
+        }
+        while !batch.is_full()
+            && let Some(mut range) = self.path.ranges.pop()
+        {
             let read = || self.read_range(&range, &mut batch);
             let Some(mut next) = storage::rocks::continue_scan(self.scanned_bytes, read)? else {
                 continue;
@@ -175,7 +214,9 @@ impl Reader {
     fn add_found(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
         let (rows, pair) = (&self.rows, (Cow::Borrowed(key), Cow::Borrowed(stored)));
         let (key, stored) = rows.access.row_at(&*self.read, pair).map_err(external)?;
-        let Some(row) = rows.visible(&key, &stored).map_err(boxed)? else {
+        let is_skipped = self.skipped.as_ref().is_some_and(|of| of.contains(&*key));
+        let row = rows.visible(&key, &stored).map_err(boxed)?;
+        let Some(row) = row.filter(|_| !is_skipped) else {
             return work::step(1).map_err(|error| DataFusionError::External(Box::new(error)));
         };
         rows.decode(&row, &mut batch.values).map_err(external)?;

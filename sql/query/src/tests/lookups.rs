@@ -427,3 +427,51 @@ fn namespaces_separate_tables_with_the_same_name() {
         [[Value::Int(30)]]
     );
 }
+
+#[test]
+fn joins_by_primary_keys_and_datafusion_return_the_same_results() {
+    let (database, ..) = chat();
+    let (inner, left) = (
+        "messages m JOIN authors a ON a.name = m.author",
+        "messages m LEFT JOIN authors a ON m.author = a.name",
+    );
+    let swapped = "authors a JOIN messages m ON a.name = m.author";
+    for (columns, from, rest, direct) in [
+        ("m.id, msg, a.name, age", inner, "WHERE m.id = 2", true),
+        ("m.*, age", inner, "WHERE id = 4", true),
+        ("a.*, id", swapped, "WHERE id = 1 AND age > 20", true),
+        ("id, name, age", left, "WHERE id = 4", true),
+        ("id, name", left, "WHERE id = 4 AND age IS NULL", true),
+        ("id, name", left, "WHERE id = 4 AND age > 1", true),
+        ("id, name", left, "AND age > 35 WHERE id = 1", true),
+        ("id, name", left, "ORDER BY m.id DESC LIMIT 3", true),
+        (
+            "id, name",
+            inner,
+            "ORDER BY m.id DESC LIMIT 2 OFFSET 1",
+            true,
+        ),
+        ("id, name", inner, "ORDER BY age DESC, id", true),
+        ("count(*)", inner, "WHERE id = 1", true),
+        ("id, name", inner, "", false),
+        ("id, name", inner, "WHERE age = 30 ORDER BY id", false),
+        ("id, name", left, "AND id = 2 WHERE id = 1", false),
+        ("*", inner, "WHERE id = 1", false),
+        (
+            "m.id",
+            "messages m JOIN authors a ON a.name = m.id",
+            "WHERE id = 1",
+            false,
+        ),
+        (
+            "m.id",
+            "messages m JOIN messages n ON n.id = m.id",
+            "WHERE id = 1",
+            false,
+        ),
+        ("1", "messages JOIN messages ON messages.id = 1", "", false),
+    ] {
+        let sql = format!("SELECT {columns} FROM {from} {rest}");
+        check(&database, &sql, &[], direct);
+    }
+}

@@ -1,5 +1,6 @@
 //! Finds the rows that an UPDATE or DELETE affects.
 
+use std::collections::VecDeque;
 use std::slice;
 use std::sync::Arc;
 
@@ -273,17 +274,27 @@ async fn filtered(
 ) -> Result<Vec<StoredRow>> {
     let mut found = MatchedRows::new(keep);
     let reader = access.clone().reader(&**read)?;
-    for mut range in ranges {
-        loop {
-            let Chunk { rows, next } = reader.chunk(&**read, &range, CHUNK)?;
-            work::step(1 + rows.len())?;
-            let rows = match condition {
-                None => rows,
-                Some(condition) => retain_matching(condition, rows)?,
-            };
-            rows.into_iter().try_for_each(|row| found.add(row))?;
-            let Some(next) = next else { break };
-            range.start = next;
+    let (mut ranges, mut rows, mut bytes) = (VecDeque::from(ranges), Vec::new(), 0);
+    while let Some(range) = ranges.pop_front() {
+        let chunk = reader.chunk(&**read, &range, CHUNK)?;
+        work::step(1 + chunk.rows.len())?;
+        bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
+        rows.extend(chunk.rows);
+        if let Some(start) = chunk.next {
+            ranges.push_front(KeyRange { start, ..range });
+        }
+        // An index has one range for each row, so several ranges share an evaluation.
+        if rows.len() < CHUNK.rows && bytes < CHUNK.bytes && !ranges.is_empty() {
+            continue;
+        }
+        let rows = std::mem::take(&mut rows);
+        bytes = 0;
+        let rows = match condition {
+            None => rows,
+            Some(condition) => retain_matching(condition, rows)?,
+        };
+        rows.into_iter().try_for_each(|row| found.add(row))?;
+        if !ranges.is_empty() {
             // Reading has no other await point, so give other tasks a chance to run here.
             tokio::task::yield_now().await;
         }

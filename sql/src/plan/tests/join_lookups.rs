@@ -64,7 +64,8 @@ fn joins_read_only_the_partners_of_few_rows() {
         ),
         (
             "SELECT n FROM {p} WHERE id = (SELECT max(p) FROM {c} WHERE id = 1)",
-            2 + 1,
+            // The index on `p` has a turn before the primary key wins.
+            2 + 2 + 1,
         ),
         (
             "SELECT n FROM {p} WHERE id IN (SELECT p FROM {c} WHERE id = 1)",
@@ -144,4 +145,53 @@ fn lookups_do_not_change_rows_that_depend_on_others() {
         &database,
         "SELECT sum(p.n) FROM {p} JOIN (SELECT up FROM {p}) q ON q.up = p.id",
     );
+}
+
+#[test]
+fn nulls_that_a_filter_rejects_do_not_hold_back_other_rows() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE TABLE n (id INT PRIMARY KEY, room INT, a INT, b INT)",
+        "CREATE INDEX ON n (room, a, b)",
+        "INSERT INTO n VALUES (1, 1, 5, NULL), (2, 1, 5, 9), (3, 2, 5, 3)",
+    ]);
+    for id in ["id", "id + 0"] {
+        let query = format!(
+            "SELECT {id} FROM n WHERE room IN (1, 2) AND b IS NOT NULL \
+             ORDER BY a DESC, b DESC NULLS LAST LIMIT 1"
+        );
+        assert_eq!(database.texts("root", &query), ["2"], "{query}");
+    }
+}
+
+#[test]
+fn pages_without_an_order_fit_together() {
+    let database = tables();
+    for id in ["id", "id + 0"] {
+        let page = |offset: usize| {
+            let query = format!("SELECT {id} FROM p WHERE up > 0 LIMIT 2 OFFSET {offset}");
+            database.texts("root", &query)
+        };
+        assert_eq!([0, 2].map(page).concat(), ["2", "3", "4", "5"]);
+    }
+}
+
+#[test]
+fn a_serializable_page_depends_only_on_the_rows_with_its_value() {
+    let database = tables();
+    let text = "SELECT id FROM p WHERE up = 50 AND id > 0 ORDER BY id LIMIT 1; \
+                SELECT id FROM p WHERE up = 50 AND name > 'a' ORDER BY name LIMIT 1; \
+                INSERT INTO c VALUES (99, 0)";
+    let (expectations, commands) = database.plan_serializable("root", text);
+    database.ok("root", "UPDATE p SET n = 9 WHERE id = 1");
+    database.apply(&expectations, &commands).unwrap();
+}
+
+#[test]
+fn a_serializable_extreme_depends_only_on_the_rows_of_its_filter() {
+    let database = tables();
+    let text = "SELECT max(id) FROM p WHERE up > 2 AND up < 5; INSERT INTO c VALUES (99, 0)";
+    let (expectations, commands) = database.plan_serializable("root", text);
+    database.ok("root", "INSERT INTO p VALUES (5000, 'last', 0, 0)");
+    database.apply(&expectations, &commands).unwrap();
 }

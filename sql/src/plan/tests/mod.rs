@@ -9,6 +9,7 @@ mod foreign_keys;
 mod grants;
 mod jobs;
 mod join_lookups;
+mod keys_read;
 mod messages;
 mod purge;
 mod refusals;

@@ -40,12 +40,11 @@ use types::SqlState;
 
 use super::correlated_checks::{
     can_guard, compared_values, contains_subquery, has_grouping_sets, has_subquery,
-    has_ungrouped_aggregate, is_constant, is_miscomputed, is_volatile, needs_both_inputs,
-    outer_columns,
+    has_ungrouped_aggregate, is_constant, is_miscomputed, needs_both_inputs, outer_columns,
 };
 use super::correlated_rows::OuterKeys;
 use super::{lateral_subqueries, shared_rows};
-use crate::plan_visitors::{is_lateral, subquery_of, transform_plan};
+use crate::plan_visitors::{is_lateral, is_volatile, subquery_of, transform_plan};
 
 /// The correlated subqueries to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -435,7 +434,7 @@ impl Joiner {
                     true => Expr::IsNull(Box::new(column(&first))),
                     false => Expr::IsNotNull(Box::new(column(&first))),
                 };
-                (subquery, vec![count(lit(1)).alias(&first)], value)
+                (subquery, vec![bool_or(lit(true)).alias(&first)], value)
             }
             Expr::InSubquery(InSubquery {
                 subquery, negated, ..

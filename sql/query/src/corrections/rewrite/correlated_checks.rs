@@ -15,7 +15,7 @@ use sql_functions::values::composites::has_plain_equality;
 
 use super::guard::may_fail;
 use super::rows;
-use crate::plan_visitors::{any_operator, subquery_of};
+use crate::plan_visitors::{any_operator, is_volatile, subquery_of};
 
 /// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
 /// It moves the conditions with outer columns to the top of the subquery, which goes wrong if
@@ -237,19 +237,6 @@ pub fn outer_columns(subquery: &LogicalPlan, schema: &DFSchema) -> Result<Vec<Co
 /// Returns true if the plan contains a subquery.
 pub fn has_subquery(plan: &LogicalPlan) -> Result<bool> {
     any_operator(plan, &|node| matches!(node, LogicalPlan::Subquery(_)))
-}
-
-/// Returns true if the plan calls a volatile function, such as `random`. PostgreSQL runs such a
-/// subquery for each outer row, even if the outer columns have the same values.
-pub fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.is_volatile();
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    Ok(found)
 }
 
 /// Returns true if the plan uses GROUPING SETS, ROLLUP or CUBE.

@@ -11,8 +11,8 @@ use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, JoinType, LogicalPlan};
 
-use super::correlated_checks::{is_volatile, outer_columns};
-use crate::plan_visitors::{is_lateral, subquery_of, transform_plan};
+use super::correlated_checks::outer_columns;
+use crate::plan_visitors::{is_lateral, is_volatile, subquery_of, transform_plan};
 
 /// A condition of WHERE, with the columns that it and its subqueries use.
 struct Condition {

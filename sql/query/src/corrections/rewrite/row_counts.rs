@@ -16,6 +16,8 @@ use datafusion::logical_expr::{
 use crate::plan_visitors::{subquery_of, transform_plan};
 
 const NUMBER: &str = "?row number";
+/// The name of the function in the condition of [`is_returned`].
+const WITHIN_LIMIT: &str = "within_limit";
 
 /// Replaces all such clauses in a plan and its subqueries.
 pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -69,13 +71,32 @@ pub fn is_returned(number: Expr, limit: &Limit) -> Result<Expr> {
     }
     let (types, call) = (vec![ArrowType::Int64; 3], Arc::new(within_limit));
     let function = create_udf(
-        "within_limit",
+        WITHIN_LIMIT,
         types,
         ArrowType::Boolean,
         Volatility::Immutable,
         call,
     );
     Ok(function.call(args))
+}
+
+/// Returns the name of the column with the numbers and the highest number that is kept, for a
+/// condition of [`is_returned`] with a constant LIMIT.
+pub fn last_returned(condition: &Expr) -> Option<(&str, usize)> {
+    let Expr::ScalarFunction(call) = condition else {
+        return None;
+    };
+    let (WITHIN_LIMIT, [number, skip, fetch]) = (call.func.name(), &call.args[..]) else {
+        return None;
+    };
+    let (ScalarValue::Int64(skip), ScalarValue::Int64(Some(fetch))) =
+        (skip.as_literal()?, fetch.as_literal()?)
+    else {
+        return None;
+    };
+    let [skip, fetch] = [skip.unwrap_or(0), *fetch].map(usize::try_from);
+    let column = number.column_refs().into_iter().next()?;
+    Some((&column.name, skip.ok()?.checked_add(fetch.ok()?)?))
 }
 
 fn within_limit(args: &[ColumnarValue]) -> Result<ColumnarValue> {

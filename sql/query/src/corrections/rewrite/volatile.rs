@@ -27,8 +27,8 @@ use sql_functions::operator_without_expressions;
 use sql_functions::rule_named;
 use sql_syntax::names::SEQUENCE_FUNCTIONS;
 
-use super::correlated_checks::{contains_subquery, has_subquery, is_volatile};
-use crate::plan_visitors::transform_plan;
+use super::correlated_checks::{contains_subquery, has_subquery};
+use crate::plan_visitors::{is_volatile, transform_plan};
 
 // ---- Equal subqueries -------------------------------------------------------------------------
 

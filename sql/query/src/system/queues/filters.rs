@@ -15,8 +15,8 @@ use types::value::{DataType, Value};
 
 use super::columns::{GROUP, KEY, OFFSET, PARTITION, TOPIC, USER};
 use crate::limits::RANGES_MAX;
+use crate::tables::bounds::{self, Allowed};
 use crate::tables::keys::KeyPart;
-use crate::tables::ranges::{self, Allowed};
 
 const ALL_NUMBERS: Range<u64> = 0..u64::MAX;
 
@@ -89,7 +89,7 @@ fn allowed((name, data_type): (&str, DataType), filters: &[Expr]) -> Vec<Allowed
         order: KeyOrder::default(),
         is_computed: false,
     };
-    let bounds = ranges::all_bounds(&[part], filters).into_iter();
+    let bounds = bounds::all_bounds(&[part], filters).into_iter();
     bounds.map(|bound| bound.allows).collect()
 }
 

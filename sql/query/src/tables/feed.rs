@@ -1,0 +1,264 @@
+//! Returns the first rows of a table in portions, until a query has enough of them.
+//!
+//! The portions so far always contain every row that passes the filters and is before one of their
+//! matching rows. A query that has found its number of rows in them needs no others.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashSet, VecDeque};
+
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use storage::keys::encoding;
+use storage::{Pair, Snapshot};
+use types::schema::KeyOrder;
+
+use super::index_order::{Order, Ordered};
+use super::race::{self, Runner, Walk};
+use super::reader::FoundRow;
+use super::row_reader::{RowAccess, RowReader};
+use super::ways::Way;
+use crate::limits::FIRST_ROWS_MAX;
+
+/// A larger row is not kept in memory, but read again.
+const KEPT_ROW_MAX_BYTES: usize = 4 << 10;
+
+/// Replaces [`FIRST_ROWS_MAX`] for a whole table in a transaction, whose reads have a limit.
+const RECORDED_ROWS_MAX: usize = 250;
+
+/// A row, after bytes that sort in the wanted order.
+type Placed = (Vec<u8>, FoundRow);
+
+/// Reads the visible rows of a table, and their places in an order.
+pub struct Places {
+    reader: RowReader,
+    columns: Vec<(usize, KeyOrder)>,
+    order: Order,
+}
+
+impl Places {
+    pub fn new(read: &dyn Snapshot, access: &RowAccess, order: &Order) -> Result<Places> {
+        // A way has only one run if the terms are not columns, so its rows need no places.
+        let columns = order.columns(access.table()).unwrap_or_default();
+        let needed = columns.iter().map(|(at, _)| *at).collect();
+        Ok(Places {
+            reader: access.clone().reader(read)?.only(needed)?,
+            columns,
+            order: order.clone(),
+        })
+    }
+
+    /// Returns the row of a stored pair if it is visible.
+    fn row(&self, read: &dyn Snapshot, pair: Pair) -> Result<Option<Placed>> {
+        let (key, stored) = self.reader.access.row_at(read, pair)?;
+        work::step_over(stored.len())?;
+        let Some(row) = self.reader.visible(&key, &stored)? else {
+            return Ok(None);
+        };
+        let mut place = Vec::new();
+        if let Order::Keys { descending } = self.order {
+            place.extend(
+                key.iter()
+                    .map(|byte| if descending { !byte } else { *byte }),
+            );
+        } else if !self.columns.is_empty() {
+            let values = self.reader.values(&row)?.1;
+            for (at, order) in &self.columns {
+                encoding::put_ordered(&mut place, &values[*at], *order);
+            }
+        }
+        let stored = (stored.len() <= KEPT_ROW_MAX_BYTES).then_some(stored);
+        Ok(Some((place, FoundRow { key, stored })))
+    }
+}
+
+/// The rows of a table that a query has not received yet.
+pub struct Feed {
+    /// The ways that have the order. They take turns, because any of them may be the fastest.
+    merges: Vec<Merge>,
+    /// The other ways. If one of them ends, its rows are the last portion.
+    rivals: Vec<Runner>,
+    /// The keys of the rows in all portions so far.
+    seen: HashSet<Vec<u8>>,
+    /// Number of rows that each way has read.
+    done: usize,
+    /// The number at which the order is given up.
+    most: usize,
+    has_ended: bool,
+}
+
+impl Feed {
+    /// Returns `None` if the query should find its rows without their order.
+    pub fn new(read: &dyn Snapshot, mut ordered: Ordered<'_>) -> Option<Feed> {
+        // A transaction depends on all rows that it reads, so it avoids the widest ways: the first
+        // rows of a range or of the whole table are those that others write.
+        let is_recorded = read.unrecorded().is_some();
+        let has_values = |way: &Way<'_>| way.0.iter().all(|lookup| lookup.listed > 0);
+        let ways = ordered.ways.iter().map(|(way, _)| way);
+        if is_recorded && ways.chain(&ordered.rivals).any(has_values) {
+            ordered.ways.retain(|(way, _)| has_values(way));
+        }
+        let mut lookups = ordered.ways.iter().flat_map(|(way, _)| &way.0);
+        let is_unbounded = lookups.any(|lookup| !lookup.helps());
+        if ordered.ways.is_empty() || (is_recorded && is_unbounded && !ordered.rivals.is_empty()) {
+            return None;
+        }
+        let merges = ordered.ways.into_iter().map(|(_, runs)| Merge {
+            waiting: (0..runs.len()).collect(),
+            runs: runs.into_iter().map(Walk::new).map(Run::new).collect(),
+            heads: BinaryHeap::new(),
+        });
+        let rivals = ordered.rivals.iter().map(|way| Runner::new(way.ranges()));
+        Some(Feed {
+            most: match is_recorded && is_unbounded {
+                true => RECORDED_ROWS_MAX,
+                false => FIRST_ROWS_MAX,
+            },
+            merges: merges.collect(),
+            rivals: rivals.collect(),
+            seen: HashSet::new(),
+            done: 0,
+            has_ended: false,
+        })
+    }
+
+    /// Returns true if the portions so far contain all rows that pass the filters.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Returns true if the query should find the other rows without their order.
+    pub fn is_too_long(&self) -> bool {
+        self.done >= self.most
+    }
+
+    /// Returns the keys of the rows in all portions so far.
+    pub fn into_seen(self) -> HashSet<Vec<u8>> {
+        self.seen
+    }
+
+    /// Returns the next portion, in the order of the keys. The query needs `limit` rows, and has
+    /// `found` some in the earlier portions.
+    ///
+    /// # Errors
+    /// If the storage fails, or the statement takes too long.
+    pub fn next_rows(
+        &mut self,
+        read: &dyn Snapshot,
+        places: &Places,
+        found: usize,
+        limit: usize,
+    ) -> Result<Vec<FoundRow>> {
+        let missing = limit.saturating_sub(found).max(1);
+        let count = match (self.done, found) {
+            (0, _) => missing,
+            (done, 0) => done,
+            // Expect as many matches as so far, and add a reserve.
+            (done, found) => (missing.saturating_mul(done) / found + done / 8 + 1).min(done),
+        };
+        let (goal, mut rows) = (self.done + count.min(FIRST_ROWS_MAX), Vec::new());
+        let is_alone = self.merges.len() == 1 && self.rivals.is_empty();
+        while self.done < goal && !self.has_ended {
+            let turn = if is_alone {
+                count
+            } else {
+                race::turn(self.done)
+            };
+            let turn = turn.min(goal - self.done);
+            self.has_ended = self.take_turn(read, places, turn, &mut rows)?;
+            self.done += turn;
+        }
+        rows.retain(|row| self.seen.insert(row.key.clone()));
+        rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        Ok(rows)
+    }
+
+    /// Lets each way read `count` rows. Returns true if one of them has ended.
+    fn take_turn(
+        &mut self,
+        read: &dyn Snapshot,
+        places: &Places,
+        count: usize,
+        rows: &mut Vec<FoundRow>,
+    ) -> Result<bool> {
+        let table = places.reader.access.table();
+        if let Some(at) = race::winner(&mut self.rivals, read, table, count)? {
+            let keys = self.rivals.swap_remove(at).found.into_iter();
+            rows.extend(keys.map(|key| FoundRow { key, stored: None }));
+            return Ok(true);
+        }
+        for merge in &mut self.merges {
+            for left in (1..=count).rev() {
+                match merge.next_row(read, places, left)? {
+                    Some(row) => rows.push(row),
+                    None => return Ok(true),
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Merges the runs of one way.
+struct Merge {
+    runs: Vec<Run>,
+    /// The place of the next row of each run that is not waiting, with the position of the run.
+    heads: BinaryHeap<Reverse<(Vec<u8>, usize)>>,
+    /// The positions of the runs whose next row is unknown.
+    waiting: Vec<usize>,
+}
+
+impl Merge {
+    /// `left` is the number of rows that the caller is about to take.
+    fn next_row(
+        &mut self,
+        read: &dyn Snapshot,
+        places: &Places,
+        left: usize,
+    ) -> Result<Option<FoundRow>> {
+        let is_alone = self.runs.len() == 1;
+        while let Some(at) = self.waiting.pop() {
+            let run = &mut self.runs[at];
+            run.fill(read, places, if is_alone { left } else { 1 })?;
+            if let Some((place, _)) = run.rows.front_mut() {
+                self.heads.push(Reverse((std::mem::take(place), at)));
+            }
+        }
+        let Some(Reverse((_, at))) = self.heads.pop() else {
+            return Ok(None);
+        };
+        self.waiting.push(at);
+        Ok(self.runs[at].rows.pop_front().map(|(_, row)| row))
+    }
+}
+
+/// A path whose rows are sorted.
+struct Run {
+    walk: Walk,
+    /// The visible rows that have been read and not returned.
+    rows: VecDeque<Placed>,
+    /// Number of keys that have been read.
+    done: usize,
+}
+
+impl Run {
+    fn new(walk: Walk) -> Run {
+        Run {
+            walk,
+            rows: VecDeque::new(),
+            done: 0,
+        }
+    }
+
+    /// Reads at least `count` keys at a time, until there is a row or the path ends.
+    fn fill(&mut self, read: &dyn Snapshot, places: &Places, count: usize) -> Result<()> {
+        while self.rows.is_empty() && !self.walk.has_ended() {
+            let count = count.max(self.done.min(FIRST_ROWS_MAX) / 8);
+            self.done += count;
+            self.walk.read(read, count, &mut |pair| {
+                self.rows.extend(places.row(read, pair)?);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}

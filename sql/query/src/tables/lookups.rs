@@ -1,0 +1,251 @@
+//! Converts bounds to the ranges of one key: the primary key, or an index.
+
+use std::cmp::Ordering;
+
+use datafusion::logical_expr::Expr;
+use storage::KeyRange;
+use storage::keys::{Kind, encoding, rows};
+use types::schema::KeyOrder;
+use types::value::Value;
+
+use super::bounds::{self, Allowed};
+use super::keys::{IndexKeys, KeyPart};
+use super::row_reader::RowAccess;
+use crate::limits::RANGES_MAX;
+
+/// A lookup of at most this many unique values is preferred to all others.
+const POINTS_MAX: usize = 16;
+
+/// The bounds that some filters set for one part of a key.
+#[derive(Default)]
+pub struct PartBounds {
+    /// For each filter that lists values, their sorted encodings.
+    lists: Vec<Vec<Vec<u8>>>,
+    limits: Vec<Allowed>,
+}
+
+impl PartBounds {
+    /// Returns the bounds for each part of a key.
+    pub fn of<'e>(
+        parts: &[KeyPart],
+        filters: impl IntoIterator<Item = &'e Expr>,
+    ) -> Vec<PartBounds> {
+        let mut all: Vec<PartBounds> = parts.iter().map(|_| PartBounds::default()).collect();
+        for bound in bounds::all_bounds(parts, filters) {
+            let (here, order) = (&mut all[bound.part], parts[bound.part].order);
+            match bound.allows {
+                Allowed::OneOf(values) => {
+                    let list = values.iter().map(|value| with_value(&[], value, order));
+                    let mut list: Vec<Vec<u8>> = list.collect();
+                    list.sort_unstable();
+                    list.dedup();
+                    here.lists.push(list);
+                }
+                limit => here.limits.push(limit),
+            }
+        }
+        all
+    }
+
+    /// Returns true if the bounds exclude more than NULL.
+    pub fn excludes_values(&self) -> bool {
+        !self.lists.is_empty() || self.limits.iter().any(|limit| *limit != Allowed::NotNull)
+    }
+}
+
+/// The rows or index entries of one owner whose keys are within some bounds.
+#[derive(Clone)]
+pub struct Lookup<'a> {
+    /// `None` for the primary key.
+    pub index: Option<&'a IndexKeys>,
+    pub parts: &'a [KeyPart],
+    /// The beginning of a key for each combination of the listed values, in ascending order.
+    pub prefixes: Vec<Vec<u8>>,
+    /// Number of leading parts whose values are listed.
+    pub listed: usize,
+    /// Number of leading parts that have only one value.
+    pub single: usize,
+    /// The limits for the first part that is not listed.
+    pub limits: Vec<Allowed>,
+    /// True if each prefix has at most one row.
+    is_unique: bool,
+}
+
+impl<'a> Lookup<'a> {
+    /// Returns the keys within all these bounds. A list of values is ignored if it would raise the
+    /// number of prefixes beyond `most`, or that of combinations beyond [`RANGES_MAX`].
+    pub fn new(
+        access: &RowAccess,
+        (index, parts): (Option<&'a IndexKeys>, &'a [KeyPart]),
+        bounds: &[&[PartBounds]],
+        most: usize,
+    ) -> Lookup<'a> {
+        let mut lookup = Lookup {
+            index,
+            parts,
+            prefixes: vec![prefix(access, index)],
+            listed: 0,
+            single: 0,
+            limits: Vec::new(),
+            is_unique: !parts.is_empty() && index.is_none_or(|index| index.unique),
+        };
+        for (at, part) in parts.iter().enumerate() {
+            let lists = || bounds.iter().flat_map(move |of| &of[at].lists);
+            let count = lookup.prefixes.len();
+            let fits = |list: &&Vec<Vec<u8>>| {
+                let product = count.saturating_mul(list.len());
+                product <= most && product <= RANGES_MAX.max(count).max(list.len())
+            };
+            let Some(shortest) = lists().min_by_key(|list| list.len()).filter(fits) else {
+                let limits = bounds.iter().flat_map(|of| &of[at].limits);
+                lookup.limits = limits.cloned().collect();
+                lookup.is_unique = false;
+                break;
+            };
+            let is_in_all = |value: &&Vec<u8>| lists().all(|of| of.binary_search(value).is_ok());
+            let values: Vec<&Vec<u8>> = shortest.iter().filter(is_in_all).collect();
+            let null = with_value(&[], &Value::Null, part.order);
+            lookup.is_unique &= !values.contains(&&null);
+            let mut longer = Vec::with_capacity(count * values.len());
+            for prefix in &lookup.prefixes {
+                longer.extend(
+                    values
+                        .iter()
+                        .map(|value| [&prefix[..], &value[..]].concat()),
+                );
+            }
+            lookup.prefixes = longer;
+            lookup.listed += 1;
+            lookup.single += usize::from(lookup.prefixes.len() <= 1 && lookup.single == at);
+        }
+        lookup
+    }
+
+    /// Returns the ranges of keys, in ascending order.
+    pub fn ranges(&self) -> Vec<KeyRange> {
+        let prefixes = self.prefixes.iter();
+        prefixes.filter_map(|prefix| self.range(prefix)).collect()
+    }
+
+    /// Returns the range of keys that have one of the prefixes, or `None` if it is empty.
+    pub fn range(&self, prefix: &[u8]) -> Option<KeyRange> {
+        match self.parts.get(self.listed) {
+            Some(next) => range(prefix, next.order, &self.limits),
+            None => Some(KeyRange::prefix(prefix)),
+        }
+    }
+
+    fn has_range(&self) -> bool {
+        self.limits.iter().any(|limit| *limit != Allowed::NotNull)
+    }
+
+    /// Returns the leading parts for which the lookup excludes values.
+    pub fn bounded(&self) -> &'a [KeyPart] {
+        &self.parts[..self.listed + usize::from(self.has_range())]
+    }
+
+    /// Returns the conditions of a partial index.
+    pub fn condition(&self) -> &'a [Expr] {
+        self.index.map_or(&[][..], |index| &index.condition[..])
+    }
+
+    /// Returns true if the lookup may find fewer rows than the table has.
+    pub fn helps(&self) -> bool {
+        !self.bounded().is_empty() || !self.condition().is_empty()
+    }
+
+    /// Returns true if the lookup certainly finds very few rows.
+    pub fn is_point(&self) -> bool {
+        self.prefixes.is_empty() || (self.is_unique && self.prefixes.len() <= POINTS_MAX)
+    }
+
+    /// The lookup with the highest rank probably finds the fewest rows.
+    pub fn rank(&self) -> (bool, usize, bool, bool, bool) {
+        let (has_range, is_partial) = (self.has_range(), !self.condition().is_empty());
+        let is_direct = self.index.is_none();
+        (
+            self.is_point(),
+            self.listed,
+            has_range,
+            is_partial,
+            is_direct,
+        )
+    }
+
+    /// Returns true if it is of no use to try the other lookup too, because this one uses all of
+    /// its filters.
+    pub fn replaces(&self, other: &Lookup<'_>) -> bool {
+        let are_among = |parts: &[KeyPart], own: &[KeyPart]| {
+            let is_own = |part: &KeyPart| own.iter().any(|own| own.expr == part.expr);
+            parts.iter().all(is_own)
+        };
+        let mut condition = other.condition().iter();
+        self.is_point()
+            || (!other.is_point()
+                && are_among(&other.parts[..other.listed], &self.parts[..self.listed])
+                && are_among(other.bounded(), self.bounded())
+                && condition.all(|filter| self.condition().contains(filter)))
+    }
+}
+
+/// Returns the prefix of the keys of the owner's rows, or of their entries in an index.
+pub fn prefix(access: &RowAccess, index: Option<&IndexKeys>) -> Vec<u8> {
+    let Some(index) = index else {
+        return access.prefix();
+    };
+    let kind = match index.unique {
+        true => Kind::UniqueIndex,
+        false => Kind::Index,
+    };
+    rows::index_owner_prefix(kind, access.table().storage_id(), index.id, access.owner())
+}
+
+/// Returns the key `prefix` with `value` appended to it.
+pub fn with_value(prefix: &[u8], value: &Value, order: KeyOrder) -> Vec<u8> {
+    let mut key = prefix.to_vec();
+    encoding::put_ordered(&mut key, value, order);
+    key
+}
+
+/// Returns the keys that start with `prefix` and whose next value is within all `limits`, or None
+/// if there are none.
+fn range(prefix: &[u8], order: KeyOrder, limits: &[Allowed]) -> Option<KeyRange> {
+    let mut range = KeyRange::prefix(prefix);
+    for limit in limits {
+        let limit = match limit {
+            Allowed::OneOf(_) => continue,
+            Allowed::NotNull => None,
+            Allowed::From { value, strict } => Some((value, *strict, true)),
+            Allowed::To { value, strict } => Some((value, *strict, false)),
+        };
+        if let Some((value, strict, is_lower)) = limit {
+            let at = KeyRange::prefix(&with_value(prefix, value, order));
+            // In descending order, larger values come first.
+            if is_lower != order.descending {
+                let start = if strict { at.end? } else { at.start };
+                range.start = range.start.max(start);
+            } else {
+                range.end = earlier(range.end, if strict { Some(at.start) } else { at.end });
+            }
+        }
+        // A comparison is never true for NULL.
+        let nulls = KeyRange::prefix(&with_value(prefix, &Value::Null, order));
+        match order.nulls_first {
+            true => range.start = range.start.max(nulls.end?),
+            false => range.end = earlier(range.end, Some(nulls.start)),
+        }
+    }
+    let some = range
+        .end
+        .as_ref()
+        .is_none_or(|end| range.start.cmp(end) == Ordering::Less);
+    some.then_some(range)
+}
+
+/// Returns the earlier one of two ends of ranges.
+fn earlier(a: Option<Vec<u8>>, b: Option<Vec<u8>>) -> Option<Vec<u8>> {
+    match (a, b) {
+        (Some(a), Some(b)) => Some(a.min(b)),
+        (a, b) => a.or(b),
+    }
+}

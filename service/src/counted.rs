@@ -7,7 +7,7 @@ use storage::{Direction, KeyRange, Read, Scan, Snapshot, Visitor};
 
 use crate::counters::Metrics;
 
-/// What one request has read and returned so far.
+/// The numbers of keys and rows that one request has read and returned so far.
 #[derive(Debug, Default)]
 pub struct RequestCounts {
     keys: AtomicU64,

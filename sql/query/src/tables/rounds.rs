@@ -29,7 +29,7 @@ use sql_functions::operator_without_expressions;
 use super::join_lookups::sides;
 use super::scan::{First, Plan, Progress, Source, TableScan, lock};
 
-/// What needs the first rows of a table.
+/// The part of a query that needs the first rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Hash)]
 pub enum Scope {
     /// The operator above, for which the scan already returns them sorted. The node only keeps the

@@ -189,7 +189,7 @@ fn of_outer_row(value: &Key, place: Place<'_>) -> Option<Key> {
     Some(moved.ok()?.data)
 }
 
-/// What a condition says about the rows of a scan that match one outer row.
+/// The rows of a scan that can match one outer row, according to a condition.
 pub enum Matching {
     None,
     Passing(Expr),

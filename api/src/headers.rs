@@ -11,6 +11,9 @@ pub const MIN_INDEX: &str = "duet-min-index";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Request: deadline in milliseconds.
 pub const TIMEOUT_MS: &str = "duet-timeout-ms";
+/// Request: milliseconds by which the progress of a background job, of a scan of the state or of
+/// the removal of a voter can extend the deadline. Each step starts the timeout again.
+pub const EXTEND_MS: &str = "duet-extend-ms";
 /// Request: id of the open transaction in which the SQL statements run.
 pub const TRANSACTION: &str = "duet-transaction";
 /// Request: id of the last event that the client received from a stream.

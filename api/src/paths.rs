@@ -86,6 +86,8 @@ pub const CLUSTER_DRAIN: &str = "/v1/api/cluster/drain";
 pub const CLUSTER_SNAPSHOT: &str = "/v1/api/cluster/snapshot";
 /// Sends a copy of the state, and records finished backups.
 pub const CLUSTER_BACKUP: &str = "/v1/api/cluster/backup";
+/// Sends a copy of the state without the files that the client has.
+pub const CLUSTER_BACKUP_CHANGES: &str = "/v1/api/cluster/backup/changes";
 /// Checks that the records of a node's state agree with each other.
 pub const CLUSTER_CHECK: &str = "/v1/api/cluster/check";
 /// Returns a digest of what a node has applied.

@@ -25,6 +25,14 @@ impl Client {
 
     /// Like [`Client::cluster_status`], with the quorum and the errors of the members.
     pub async fn cluster_report(&self) -> Result<Answer<ClusterReport>, Error> {
+        self.cluster_report_as().await
+    }
+
+    /// Like [`Client::cluster_report`], in a type of the caller. It can read fields that
+    /// [`ClusterReport`] lacks, such as a member's `snapshot_transfer`.
+    pub async fn cluster_report_as<T: serde::de::DeserializeOwned>(
+        &self,
+    ) -> Result<Answer<T>, Error> {
         self.get(paths::CLUSTER, true, &self.inner.status_options())
             .await
     }
@@ -122,13 +130,15 @@ impl Client {
     }
 
     /// Checks the whole state of the node that receives the request. This reads every record, so
-    /// it has a timeout of ten minutes.
+    /// it times out only after ten minutes without progress.
     pub async fn check_state(&self) -> Result<Answer<StateCheck>, Error> {
         let options = RequestOptions {
             timeout: Some(Duration::from_millis(released::limits::DEADLINE_MAX_MS)),
             ..RequestOptions::read()
         };
-        self.get(paths::CLUSTER_CHECK, true, &options).await
+        self.patient()
+            .get(paths::CLUSTER_CHECK, true, &options)
+            .await
     }
 
     /// Returns a digest of the node that receives the request.

@@ -61,23 +61,70 @@ impl Client {
     /// Starts to receive a copy of the cluster's state from the preferred node, or from the next
     /// one that responds.
     pub async fn backup(&self) -> Result<BackupStream, Error> {
-        self.open_backup(paths::CLUSTER_BACKUP, None).await
+        self.backup_with(None, None).await
     }
 
     /// Starts to receive the log after an entry from the preferred node, or from the next one that
     /// responds. If the node has purged that part of the log, the stream ends with the code
     /// `NOT_FOUND`. Another node may still have it.
     pub async fn log_after(&self, index: u64) -> Result<BackupStream, Error> {
-        let path = format!("{}?after={index}", paths::CLUSTER_BACKUP);
-        self.open_backup(&path, Some(index)).await
+        self.backup_with(Some(index), None).await
     }
 
-    async fn open_backup(&self, path: &str, after: Option<u64>) -> Result<BackupStream, Error> {
+    /// Same as [`Client::backup`], or with `after` as [`Client::log_after`]. The node sends at most
+    /// `max_rate_mib` MiB/s: 64 by default, and without a limit for 0. Nodes of the release
+    /// f516a101 and earlier refuse a rate.
+    pub async fn backup_with(
+        &self,
+        after: Option<u64>,
+        max_rate_mib: Option<u64>,
+    ) -> Result<BackupStream, Error> {
+        self.open_backup(after, max_rate_mib, None).await
+    }
+
+    /// Same as [`Client::backup_with`] for the state, but the node may leave out the contents of
+    /// the chunks in `known_parts`. The OpenAPI document describes these ids. If the node refuses
+    /// them, as those of f516a101 do, this asks for a whole copy.
+    pub async fn backup_changes(
+        &self,
+        known_parts: &[String],
+        max_rate_mib: Option<u64>,
+    ) -> Result<BackupStream, Error> {
+        if !known_parts.is_empty() {
+            let body = serde_json::json!({ "known_parts": known_parts }).to_string();
+            match self
+                .open_backup(None, max_rate_mib, Some(body.into()))
+                .await
+            {
+                Err(Error::Refused(_)) => {}
+                opened => return opened,
+            }
+        }
+        self.backup_with(None, max_rate_mib).await
+    }
+
+    async fn open_backup(
+        &self,
+        after: Option<u64>,
+        max_rate_mib: Option<u64>,
+        body: Option<Vec<u8>>,
+    ) -> Result<BackupStream, Error> {
+        let (method, path) = match body {
+            Some(_) => (Method::POST, paths::CLUSTER_BACKUP_CHANGES),
+            None => (Method::GET, paths::CLUSTER_BACKUP),
+        };
+        let (mut path, mut separator) = (path.to_owned(), '?');
+        for (name, value) in [("after", after), ("max_rate_mib", max_rate_mib)] {
+            if let Some(value) = value {
+                path = format!("{path}{separator}{name}={value}");
+                separator = '&';
+            }
+        }
         let options = RequestOptions::read();
         let call = Call {
-            method: Method::GET,
-            path,
-            body: None,
+            method,
+            path: &path,
+            body,
             options: &options,
             with_token: true,
             waits: Duration::ZERO,

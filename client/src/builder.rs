@@ -172,6 +172,7 @@ impl Builder {
             request_timeout: self.request_timeout,
             rounds: self.rounds,
             without_quorum: self.without_quorum,
+            is_patient: false,
         };
         let sender = Sender::new(http, urls, self.credentials, self.token, settings);
         Ok(Client {

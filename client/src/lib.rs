@@ -87,6 +87,16 @@ impl Client {
         }
     }
 
+    /// Returns a client whose timeouts start again whenever long work makes progress: the
+    /// background job of a statement, a scan of the state, or the removal of a voter. Nodes of the
+    /// release f516a101 and earlier ignore this.
+    #[must_use]
+    pub fn patient(&self) -> Client {
+        Client {
+            inner: Arc::new(self.inner.patient()),
+        }
+    }
+
     /// See [`send::Sender::single_attempts`].
     fn single_attempts(&self, leaves_hung: bool) -> Client {
         Client {

@@ -24,6 +24,8 @@ use crate::{Error, UnknownCause, trace};
 /// Extra time to wait after the request's deadline, so that the server's deadline error arrives
 /// before the client gives up.
 const ANSWER_GRACE: Duration = Duration::from_secs(2);
+/// Time by which progress can extend the deadline of a patient client: a year.
+const EXTENSION: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 #[derive(Clone)]
 pub(crate) struct Credentials {
@@ -46,6 +48,8 @@ pub(crate) struct Settings {
     pub rounds: u32,
     /// See [`crate::Builder::without_quorum`].
     pub without_quorum: bool,
+    /// See [`crate::Client::patient`].
+    pub is_patient: bool,
 }
 
 #[derive(Default)]
@@ -103,6 +107,19 @@ enum Attempt<T> {
     Refused(ReceivedError),
 }
 
+impl<T> Attempt<T> {
+    /// Returns true if the server has ended the request at its deadline.
+    fn is_late(&self) -> bool {
+        match self {
+            Attempt::NotHappened(AttemptError::Server(error))
+            | Attempt::MaybeHappened(AttemptError::Server(error)) => {
+                error.status == ErrorCode::DeadlineExceeded.http_status()
+            }
+            _ => false,
+        }
+    }
+}
+
 impl Sender {
     pub fn new(
         http: reqwest::Client,
@@ -138,6 +155,12 @@ impl Sender {
             nodes: Nodes::new(self.nodes.http.clone(), vec![url]),
             ..self.clone()
         }
+    }
+
+    pub fn patient(&self) -> Sender {
+        let mut sender = self.clone();
+        sender.settings.is_patient = true;
+        sender
     }
 
     /// Returns a sender that repeats no request. With `leaves_hung`, every request to a hung node
@@ -180,7 +203,19 @@ impl Sender {
             let (node, left) = (self.nodes.preferred(), deadline.left());
             let request = self.request(node.url(), &call, token.as_deref(), left);
             let request = attach(request, std::mem::take(&mut tries.follows_doubt))?;
-            let goes_on = match attempt(&node, request, left, tries.may_leave(&node)).await {
+            let may_leave = tries.may_leave(&node);
+            let attempted = match self.settings.is_patient {
+                true => Box::pin(patient_attempt(&node, request, left, may_leave)).await,
+                false => attempt(&node, request, left, may_leave).await,
+            };
+            // Progress has extended the deadline, so leave time for a retry, unless it has ended.
+            if self.settings.is_patient
+                && deadline.at.elapsed() > 2 * ANSWER_GRACE
+                && !attempted.as_ref().is_some_and(Attempt::is_late)
+            {
+                deadline = Deadline::after(timeout, &self.nodes);
+            }
+            let goes_on = match attempted {
                 Some(Attempt::Answered(answer)) => return Ok(answer),
                 // The server checks credentials before it looks up an idempotency key, so a refusal
                 // says nothing about earlier attempts.
@@ -444,6 +479,24 @@ async fn attempt<T: DeserializeOwned>(
     // The box keeps the futures of all callers small.
     let exchange = Box::pin(exchange);
     node.unless_hung(exchange, REQUEST_SILENCE, may_leave).await
+}
+
+/// Same as [`attempt`], but lets progress extend the deadline. The node ends a request that has
+/// stalled, so this waits for as long as the node responds to probes.
+async fn patient_attempt<T: DeserializeOwned>(
+    node: &Node,
+    request: RequestBuilder,
+    left: Duration,
+    may_leave: bool,
+) -> Option<Attempt<T>> {
+    let request = request.header(headers::EXTEND_MS, EXTENSION.as_millis().to_string());
+    tokio::select! {
+        biased;
+        attempted = attempt(node, request, left + EXTENSION, may_leave) => attempted,
+        () = node.until_silent_for(left + ANSWER_GRACE) => {
+            Some(Attempt::MaybeHappened(AttemptError::hung(node)))
+        }
+    }
 }
 
 async fn read<T: DeserializeOwned>(from: &Node, mut response: reqwest::Response) -> Attempt<T> {

@@ -11,6 +11,7 @@ pub mod binary;
 pub mod certificates;
 pub mod chaos;
 pub mod check;
+pub mod chunks;
 pub mod cluster;
 pub mod damage;
 pub mod differential;

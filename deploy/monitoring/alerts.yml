@@ -324,11 +324,11 @@ groups:
             needs free disk space for a second copy of the state.
 
       - alert: DuetFileDescriptors
-        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) duet_ready
+        expr: process_open_fds / process_max_fds > 0.7 and on (job, instance) duet_ready
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is running out of file descriptors"
           description: >-
             Raise the limit of the process (LimitNOFILE), or find clients that open too many
-            connections. New clients wait when only 256 descriptors are left.
+            connections. Users are refused at about 73 %, because storage and workers have reserves.

@@ -163,8 +163,8 @@ tests:
       - {series: 'duet_files_missing_chunks{job="good", instance="a"}', values: 10-1x10 0x10}
       - {series: 'duet_ready{job="bad", instance="a"}', values: 1x20}
       - {series: 'duet_ready{job="good", instance="a"}', values: 1x20}
-      - {series: 'process_open_fds{job="bad", instance="a"}', values: 81x20}
-      - {series: 'process_open_fds{job="good", instance="a"}', values: 80x20}
+      - {series: 'process_open_fds{job="bad", instance="a"}', values: 71x20}
+      - {series: 'process_open_fds{job="good", instance="a"}', values: 70x20}
       - {series: 'process_max_fds{job="bad", instance="a"}', values: 100x20}
       - {series: 'process_max_fds{job="good", instance="a"}', values: 100x20}
       - {series: 'duet_storage_disk_free_bytes{job="falling", instance="a"}', values: 900-1x20}

@@ -2,7 +2,7 @@
 //!
 //! When no descriptor is left, `accept` fails immediately, so a retry needs a pause. Storage also
 //! needs descriptors, and its failure stops the node. Client connections therefore leave
-//! [`FILES_RESERVED`] descriptors free.
+//! [`FILES_RESERVED`] descriptors free, and those for table files.
 
 use std::future::Future;
 use std::io;
@@ -53,8 +53,8 @@ pub fn disable_nagle(stream: &TcpStream) {
     }
 }
 
-/// Accepts the next client connection, as [`next`] does. While fewer than [`FILES_RESERVED`]
-/// descriptors are free, clients wait.
+/// Accepts the next client connection, as [`next`] does. While only reserved descriptors are
+/// free, clients wait.
 pub async fn next_client(listener: &TcpListener, of: &str) -> (TcpStream, SocketAddr) {
     let mut waits = false;
     while !has_free_files(listener) {
@@ -149,7 +149,7 @@ fn leaves_enough(number: i32, limit: u64) -> bool {
 
 /// Number of descriptors that client connections leave free: at most a quarter of the limit.
 fn reserved(limit: u64) -> u64 {
-    FILES_RESERVED.min(limit / 4)
+    (FILES_RESERVED + storage::rocks::open_files_max(limit)).min(limit / 4)
 }
 
 #[cfg(test)]
@@ -214,8 +214,8 @@ mod tests {
         assert!(leaves_enough(767, 1_024));
         assert!(!leaves_enough(768, 1_024));
         assert!(!leaves_enough(1_024, 1_024));
-        assert!(leaves_enough(262_144 - 257, 262_144));
-        assert!(!leaves_enough(262_144 - 256, 262_144));
+        assert!(leaves_enough(262_144 - 40_960 - 257, 262_144));
+        assert!(!leaves_enough(262_144 - 40_960 - 256, 262_144));
         assert!(leaves_enough(74, 100));
         assert!(!leaves_enough(75, 100));
     }

@@ -175,6 +175,9 @@ pub struct ServeArgs {
     /// Number of backups to keep; older ones are deleted [default: 7]
     #[arg(long, env = "DUET_BACKUP_KEEP", value_name = "N")]
     pub backup_keep: Option<u32>,
+    /// Highest rate of scheduled backups, in MiB/s; 0 for no limit [default: 64]
+    #[arg(long, env = "DUET_BACKUP_MAX_RATE_MIB", value_name = "N")]
+    pub backup_max_rate_mib: Option<u64>,
     /// Also archive the log, so that any point in time between two backups can be restored
     #[arg(long, env = "DUET_BACKUP_LOG", num_args = 0..=1, default_missing_value = "true")]
     pub backup_log: Option<bool>,

@@ -131,10 +131,10 @@ pub const METRICS_SCAN_MAX: usize = 20_000;
 pub const LISTEN_BACKLOG: u32 = 4_096;
 /// Pause of a listener after the system has failed to accept a connection.
 pub const ACCEPT_PAUSE_MS: u64 = 200;
-/// File descriptors that are reserved for storage and for connections to other nodes, but at most a
-/// quarter of the process's limit. If no others are left, new client connections wait to be
-/// accepted. One client address can use at most half of the descriptors, and fewer while others use
-/// some. Beyond: its new connections are closed.
+/// File descriptors that are reserved for storage and for connections to other nodes, besides those
+/// for table files. Together they are at most a quarter of the process's limit. If no others are
+/// left, new client connections wait to be accepted. One client address can use at most half of the
+/// others, and fewer while other addresses use some. Beyond: its new connections are closed.
 pub const FILES_RESERVED: u64 = 256;
 /// Number of file descriptors that the system should allow a node, so that it can serve thousands
 /// of clients. Below: the node logs a warning when it starts.
@@ -176,10 +176,23 @@ pub const PROVIDER_DOCUMENT_MAX_BYTES: usize = MIB;
 /// Timeout for a request to an identity provider. Beyond: its keys are not updated.
 pub const PROVIDER_REQUEST_MAX_MS: u64 = 5_000;
 
+// ---- Backups ---------------------------------------------------------------------------------
+
+/// Number of consecutive backups that together read all the parts that they share.
+pub const BACKUP_VERIFY_ROUNDS: u64 = 7;
+/// Parts of files that a backup asks the node not to send. Their ids fit into the body of one
+/// request, and they hold about 3 TB. Beyond: the node sends the others.
+pub const BACKUP_KNOWN_PARTS_MAX: usize = 400_000;
+
+// ---- `duet cluster` --------------------------------------------------------------------------
+
+/// Longest time in which a learner makes no progress. Beyond: `replace` and `promote` fail.
+pub const LEARNER_STALL_MAX_MS: u64 = 600_000;
+
 // ---- Migrations and `duet dev` ---------------------------------------------------------------
 
-/// Deadline of the request for a migration, the longest that a node accepts. Beyond: a transaction
-/// fails, and a file without one goes on in another attempt.
+/// Timeout of the request for a migration, which the progress of a background job starts again.
+/// Beyond: a transaction fails, and a file without one goes on in another attempt.
 pub const MIGRATION_REQUEST_MAX_MS: u64 = 600_000;
 /// Maximum number of attempts of a request after temporary errors. Beyond: `duet migrate` fails.
 pub const MIGRATION_ATTEMPTS_MAX: u32 = 60;

@@ -43,7 +43,9 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
-        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery => return None,
+        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse => {
+            return None;
+        }
     })
 }
 
@@ -77,6 +79,9 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
             && read.get(&meta::user_statements())?.is_some()
     } else if key == meta::idempotency_swept() {
         Kind::of(value) == Some(Kind::IdempotencyAge)
+    } else if key == meta::indexed_files() {
+        let next = versioned(value)?.1;
+        next == storage::file_uses::COMPLETE || Kind::of(next).is_some()
     } else if [meta::default_isolation, meta::repaired, meta::time_zones]
         .iter()
         .any(|of| key == of())

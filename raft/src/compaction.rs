@@ -1,5 +1,6 @@
 //! Decides when to take a snapshot, and which log entries to purge after it.
 
+mod leftovers;
 mod members;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::limits::{ARCHIVER_LOG_MAX_BYTES, SNAPSHOT_MAX_AGE_MS};
 use crate::log_store::LogHandle;
 use crate::options::Retention;
 
+pub(crate) use self::leftovers::discard_leftovers;
 pub(crate) use self::members::MemberNeeds;
 
 /// Time between two checks of the log.

@@ -147,6 +147,19 @@ pub enum MembershipError {
     /// voter without the file could break this rule.
     #[error("node {0} is still copying files; it can become a voter when it has all of them")]
     CopyingFiles(NodeId),
+    /// A voter cannot be removed yet, because too few of the others have all files.
+    #[error(
+        "the nodes {lacking:?} are still copying files that may be lost without node {node_id}; \
+         try again later"
+    )]
+    FilesAtRisk {
+        /// The voter that was to be removed.
+        node_id: NodeId,
+        /// The voters that lack files, or do not respond.
+        lacking: Vec<NodeId>,
+        /// The entry whose files they need.
+        files_at: LogIndex,
+    },
     /// The change did not finish in time. It may still happen.
     #[error("timed out; the change may still happen")]
     Unknown,

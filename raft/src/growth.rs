@@ -42,7 +42,7 @@ fn write_grows(write: &Write, absent: &BTreeSet<&[u8]>) -> bool {
     let puts = write.changes.iter().filter(|change| change.after.is_some());
     puts.into_iter()
         .any(|Change { key, .. }| match Kind::of(key) {
-            Some(Kind::Row | Kind::Index | Kind::UniqueIndex) => true,
+            Some(Kind::Row | Kind::Index | Kind::UniqueIndex | Kind::FileUse) => true,
             Some(
                 Kind::Namespace
                 | Kind::TableName

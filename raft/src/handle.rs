@@ -367,7 +367,17 @@ impl Raft {
     /// [`MembershipError::NotLeader`] if the node is this one: it has transferred its leadership,
     /// and the new leader has to be asked.
     pub async fn remove(&self, node_id: NodeId) -> Result<(), MembershipError> {
-        removal::remove(&self.replica, node_id).await
+        self.retry_removal(node_id, None).await
+    }
+
+    /// Same as [`Raft::remove`], after [`MembershipError::FilesAtRisk`] with this `files_at`. The
+    /// other voters need no newer files, so they can catch up while clients write.
+    pub async fn retry_removal(
+        &self,
+        node_id: NodeId,
+        files_at: Option<LogIndex>,
+    ) -> Result<(), MembershipError> {
+        removal::remove(&self.replica, node_id, files_at).await
     }
 
     /// Transfers the leadership to a voter. Leader only. Writes pause for at most about a second in
@@ -450,6 +460,11 @@ impl Raft {
     /// index of the last entry in it.
     pub async fn take_snapshot(&self) -> Result<LogIndex, Stopped> {
         compaction::take_snapshot(&self.replica.core, self.applied()).await
+    }
+
+    /// Returns a number that grows while this node makes progress with taking a snapshot.
+    pub fn snapshot_steps(&self) -> u64 {
+        self.replica().store.snapshots().build_steps()
     }
 
     /// Requests a snapshot and returns at once. Has no effect while one is being built.

@@ -95,6 +95,7 @@ pub use observe::{Observed, StorageObserved};
 pub use options::{Options, Retention, Secret, Timing};
 pub use report::{ConnectionError, Report};
 pub use server::{Invitation, RpcService};
+pub use snapshot::SnapshotProgress;
 pub use state_machine::{KeyWatch, RequestId};
 pub use status::{LeaderClaim, MemberStatus, Role, Status};
 pub use tls::{Certificate, Certificates, SharedTls, Tls};

@@ -59,8 +59,9 @@ pub const SNAPSHOT_SEND_BYTES_PER_SECOND: u64 = 32 * MIB as u64;
 /// Longest time without progress in a snapshot transfer. Beyond: the transfer is interrupted and
 /// started again. Files that are complete are not sent again.
 pub const SNAPSHOT_STALL_MAX_MS: u64 = 30_000;
-/// Timeout for installing a received snapshot. Beyond: the transfer is started again.
-pub const SNAPSHOT_INSTALL_MAX_MS: u64 = 300_000;
+/// Size of the files of an older build that one snapshot reads to add their hashes. Beyond: later
+/// snapshots add them. A follower cannot reuse a file without a hash for another snapshot.
+pub const SNAPSHOT_REHASH_BYTES: u64 = 1_024 * MIB as u64;
 /// Default growth of the log after which a new snapshot is taken.
 pub const SNAPSHOT_LOG_BYTES: u64 = 256 * MIB as u64;
 /// Age of the last snapshot after which a new one is taken if there are new entries. It limits the

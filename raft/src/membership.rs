@@ -35,8 +35,6 @@ use crate::type_config::{LogId, Member, StoredMembership, TypeConfig};
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time until a change is committed and applied.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest time for which the removal of a voter waits until the others have its files.
-const FILES_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two questions whether a node has all files.
 const FILES_PAUSE: Duration = Duration::from_millis(100);
 
@@ -163,7 +161,12 @@ impl MembershipChanges {
     /// [`MembershipError::NotLeader`] with the new leader if the node is this one: it transfers its
     /// leadership first, and the new leader removes it. So the response comes from a node that
     /// stays, and no write is in flight on the node that leaves.
-    pub(crate) async fn remove(&self, node_id: NodeId) -> Result<Member> {
+    /// [`MembershipError::FilesAtRisk`] with the `files_at` for the next attempt.
+    pub(crate) async fn remove(
+        &self,
+        node_id: NodeId,
+        files_at: Option<LogIndex>,
+    ) -> Result<Member> {
         let _turn = self.transfers.take_turn().await;
         let stored = self.members.as_leader()?;
         let Ok(member) = known(&stored, node_id).cloned() else {
@@ -187,53 +190,56 @@ impl MembershipChanges {
                 leader: Some(successor),
             });
         }
-        // Nobody can copy the files of a lost node, and its removal must stay possible.
-        if self.members.is_reachable(node_id) {
-            self.wait_for_files_without(&stored, node_id).await?;
+        // Nobody can copy the files of a lost node, and its removal must stay possible. A node
+        // that has responded to an earlier attempt may only be restarting.
+        if files_at.is_some() || self.members.is_reachable(node_id) {
+            self.check_files_without(&stored, node_id, files_at).await?;
         }
         self.change(ChangeMembers::RemoveVoters(nodes), &stored)
             .await?;
         Ok(member)
     }
 
-    /// Waits until a majority of the other voters has all files. A file is only certain to be on a
+    /// Checks that a majority of the other voters has all files. A file is only certain to be on a
     /// majority of the current voters, so two removals in a row could remove all its copies.
-    async fn wait_for_files_without(
+    ///
+    /// Copying can take hours. This does not wait for it, because it holds up other changes and
+    /// transfers of the leadership.
+    async fn check_files_without(
         &self,
         stored: &StoredMembership,
         node_id: NodeId,
+        files_at: Option<LogIndex>,
     ) -> Result<()> {
-        let index = read_metrics(self.core(), |metrics| metrics.last_log_index.unwrap_or(0));
-        let mut lacking: Vec<NodeId> = stored.voter_ids().filter(|id| *id != node_id).collect();
-        let minority = lacking.len().saturating_sub(1) / 2;
+        let files_at = match files_at {
+            // Another voter may have been removed since the first attempt.
+            Some(index) => index.max(stored.log_id().map_or(0, |log_id| log_id.index)),
+            None => read_metrics(self.core(), |metrics| metrics.last_log_index.unwrap_or(0)),
+        };
+        let others: Vec<NodeId> = stored.voter_ids().filter(|id| *id != node_id).collect();
+        let minority = others.len().saturating_sub(1) / 2;
         let request = StatusRequest {
             digest_at: None,
             wants_files: true,
         };
-        let deadline = tokio::time::Instant::now() + FILES_TIMEOUT;
-        while tokio::time::Instant::now() < deadline {
-            for voter in lacking.clone() {
-                let rpc = &known(stored, voter)?.rpc;
-                let status = match voter == *self.core().node_id() {
-                    true => Some(self.own.read(request)),
-                    false => status::ask(&self.peers, voter, rpc, request).await,
-                };
-                if status
-                    .is_some_and(|status| status.files_complete_at.is_none_or(|at| at >= index))
-                {
-                    lacking.retain(|id| *id != voter);
-                }
+        let mut lacking = Vec::new();
+        for voter in others {
+            let status = match voter == *self.core().node_id() {
+                true => Some(self.own.read(request)),
+                false => status::ask(&self.peers, voter, &known(stored, voter)?.rpc, request).await,
+            };
+            if status.is_none_or(|it| it.files_complete_at.is_some_and(|at| at < files_at)) {
+                lacking.push(voter);
             }
-            if lacking.len() <= minority {
-                return Ok(());
-            }
-            tokio::time::sleep(FILES_PAUSE).await;
-            self.members.as_leader()?;
         }
-        Err(MembershipError::Refused(format!(
-            "the nodes {lacking:?} are still copying files that may be lost without node \
-             {node_id}; try again later"
-        )))
+        if lacking.len() <= minority {
+            return Ok(());
+        }
+        Err(MembershipError::FilesAtRisk {
+            node_id,
+            lacking,
+            files_at,
+        })
     }
 
     /// Waits until a membership that was read from the metrics is committed.

@@ -76,6 +76,7 @@ impl OwnStatus {
             purged_index: metrics.purged.map_or(0, |log_id| log_id.index),
             leads_quorum,
             rejections,
+            snapshot_transfer: self.store.snapshots().progress(),
         })
     }
 }

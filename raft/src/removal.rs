@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use types::ids::NodeId;
+use types::ids::{LogIndex, NodeId};
 
 use crate::consensus::wait_for;
 use crate::error::MembershipError;
@@ -18,8 +18,12 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Implements [`crate::Raft::remove`].
-pub(crate) async fn remove(replica: &Replica, node_id: NodeId) -> Result<(), MembershipError> {
-    match replica.changes.remove(node_id).await {
+pub(crate) async fn remove(
+    replica: &Replica,
+    node_id: NodeId,
+    files_at: Option<LogIndex>,
+) -> Result<(), MembershipError> {
+    match replica.changes.remove(node_id, files_at).await {
         Ok(member) => {
             notify(replica, node_id, member.rpc);
             Ok(())

@@ -97,7 +97,7 @@ impl Replica {
             runtime,
         } = options;
         let (log_store, store) = open_data(data_dir, engines).await?;
-        let log = log_store.handle();
+        let (log, clock) = (log_store.handle(), Arc::new(Clock::new(clock)));
         let state_machine = start_apply(&store, &log)?;
         let (machine, last_at_start) = (state_machine.handle(), log.last().map(|id| id.index));
 
@@ -112,7 +112,6 @@ impl Replica {
         let core = Core::new(node_id, Arc::new(config), network, log_store, state_machine);
         let core = core.await.map_err(|error| start_error(error, &machine))?;
 
-        let clock = Arc::new(Clock::new(clock));
         let (leadership, leadership_task) =
             leadership::follow(&core, &peers, &store, &clock, &events);
         let batcher = Batcher::start(node_id, &core, &clock, &leadership, &store);
@@ -148,6 +147,7 @@ impl Replica {
             tokio::spawn(ClockCheck::new(&own, &peers).run()),
             tokio::spawn(maintain_membership(changes.clone())),
             tokio::spawn(compaction),
+            tokio::spawn(compaction::discard_leftovers(log.clone(), store.clone())),
             reclaim_task,
             tokio::spawn(monitor.run(leadership.clone())),
         ];

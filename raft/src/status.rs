@@ -12,6 +12,7 @@ use crate::network::peers::{Lane, Peers};
 use crate::report::{ConnectionError, Report, one_line};
 use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::rpc::path;
+use crate::snapshot::SnapshotProgress;
 
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +72,8 @@ pub struct MemberStatus {
     pub lag: LogIndex,
     /// Index of the last entry in the member's newest snapshot; 0 if there is none.
     pub snapshot_index: LogIndex,
+    /// The snapshot that the member is receiving, if any. None from older builds.
+    pub snapshot_transfer: Option<SnapshotProgress>,
     /// Free space on the member's disk.
     pub disk: Disk,
     /// True if the member was told not to lead.
@@ -268,6 +271,7 @@ fn fill_in(
     member.applied = answer.applied;
     member.lag = committed.saturating_sub(answer.applied);
     member.snapshot_index = answer.snapshot_index;
+    member.snapshot_transfer = answer.snapshot_transfer;
     member.draining = answer.draining;
     member.certificate_expires_in_s = answer.certificate_expires_in_s;
     member.certificate_refused = answer.certificate_refused;
@@ -292,6 +296,7 @@ fn without_answers(metrics: &Metrics, cluster_id: &str) -> Status {
         applied: 0,
         lag: 0,
         snapshot_index: 0,
+        snapshot_transfer: None,
         disk: Disk::UNKNOWN,
         draining: false,
         certificate_expires_in_s: None,

@@ -99,11 +99,11 @@ impl Accounts {
             Access::Anyone => Ok(None),
             Access::RefreshToken | Access::AnyUser => call.caller().map(|_| None),
             Access::Consumer => {
-                let account = self.consumer(call.caller()?, None, false, call.deadline);
+                let account = self.consumer(call.caller()?, None, false, call.deadline.at());
                 account.await.map(Some)
             }
             Access::Role(least, to) => {
-                let account = self.require(call.caller()?, least, to, call.deadline);
+                let account = self.require(call.caller()?, least, to, call.deadline.at());
                 account.await.map(Some)
             }
         }

@@ -120,8 +120,8 @@ impl AuthService {
         let local = self.consensus.local_view();
         let is_local = call.consistency == Consistency::Local && self.root(&local)?.is_some();
         let deadline = match is_local {
-            true => call.deadline.min(Instant::now() + QUORUM_WAIT),
-            false => call.deadline,
+            true => call.deadline.at().min(Instant::now() + QUORUM_WAIT),
+            false => call.deadline.at(),
         };
         let (view, refusal) = match self.consensus.linearizable_view(deadline).await {
             Ok(view) => (view, invalid("wrong user or password")),
@@ -134,7 +134,7 @@ impl AuthService {
             Err(error) => return Err(error),
         };
         let user = self.verified(&view, request, call).await?.ok_or(refusal)?;
-        self.signed_in(&user, began, view.index, call.deadline)
+        self.signed_in(&user, began, view.index, call.deadline.at())
             .await
     }
 
@@ -159,7 +159,7 @@ impl AuthService {
         let verify = move || passwords::verify(&password, &hash);
         let right = self
             .passwords
-            .run(Asker::at(call.client), call.deadline, verify)
+            .run(Asker::at(call.client), call.deadline.at(), verify)
             .await?;
         Ok(user.filter(|_| right))
     }
@@ -191,8 +191,12 @@ impl AuthService {
     /// Issues new tokens. The HTTP server has already checked the refresh token.
     async fn refresh(&self, call: &Call) -> Result<Reply<body::LoginResponse>> {
         let began = self.unix_seconds();
-        let (user, index) = self.accounts.current(call.caller()?, call.deadline).await?;
-        self.signed_in(&user, began, index, call.deadline).await
+        let (user, index) = self
+            .accounts
+            .current(call.caller()?, call.deadline.at())
+            .await?;
+        self.signed_in(&user, began, index, call.deadline.at())
+            .await
     }
 
     /// Issues a ticket for a file, or for streams if there is none.
@@ -202,9 +206,11 @@ impl AuthService {
         file: Option<FileAddress>,
     ) -> Result<Reply<body::TicketResponse>> {
         let (caller, to) = (call.caller()?, "get a ticket");
-        let account = self.accounts.require(caller, Role::User, to, call.deadline);
+        let account = self
+            .accounts
+            .require(caller, Role::User, to, call.deadline.at());
         let role = account.await?.role;
-        let tokens = self.tokens(call.deadline).await?;
+        let tokens = self.tokens(call.deadline.at()).await?;
         let (ticket, expires) = tokens.ticket(caller, role, file, self.unix_seconds())?;
         let expires_at = timestamp_text(expires * 1_000_000);
         Reply::json(&body::TicketResponse { ticket, expires_at }, 0)
@@ -213,10 +219,12 @@ impl AuthService {
     async fn me(&self, call: &Call) -> Result<Reply<body::MeResponse>> {
         let caller = call.caller()?;
         let (user, index) = match call.consistency {
-            Consistency::Linearizable => self.accounts.current(caller, call.deadline).await?,
+            Consistency::Linearizable => self.accounts.current(caller, call.deadline.at()).await?,
             Consistency::Local => {
                 let to = "have an account";
-                let user = self.accounts.require(caller, Role::User, to, call.deadline);
+                let user = self
+                    .accounts
+                    .require(caller, Role::User, to, call.deadline.at());
                 (user.await?, 0)
             }
         };
@@ -225,7 +233,7 @@ impl AuthService {
     }
 
     async fn status(&self, call: &Call) -> Result<Reply<body::AuthStatusResponse>> {
-        let view = self.consensus.linearizable_view(call.deadline).await?;
+        let view = self.consensus.linearizable_view(call.deadline.at()).await?;
         let needs_setup = self
             .root(&view)?
             .is_some_and(|root| root.password_hash.is_empty());
@@ -258,7 +266,7 @@ impl AuthService {
         match found.filter(|root| root.record.password_hash.is_empty()) {
             Some(root) => Ok((root, term)),
             None => {
-                self.consensus.linearizable_view(call.deadline).await?;
+                self.consensus.linearizable_view(call.deadline.at()).await?;
                 Err(set_up_already())
             }
         }
@@ -285,7 +293,10 @@ impl AuthService {
             Hashes::checked(&roots, has_scram).map(|roots| (own, roots))
         };
         let asker = Asker::at(call.client);
-        let (own, roots) = self.passwords.run(asker, call.deadline, hash).await??;
+        let (own, roots) = self
+            .passwords
+            .run(asker, call.deadline.at(), hash)
+            .await??;
         let (root, term) = self.root_without_password(call).await?;
         let now = self.consensus.raft().now().wall_time;
         let user = User {
@@ -320,7 +331,7 @@ impl AuthService {
             ])],
             ..Envelope::default()
         };
-        match self.consensus.propose(envelope, call.deadline).await? {
+        match self.consensus.propose(envelope, call.deadline.at()).await? {
             (index, Outcome::Applied(_)) => {
                 let message = "set up; log in to begin".into();
                 let body = body::SetupResponse {

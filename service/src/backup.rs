@@ -4,8 +4,11 @@
 //! The copy is a snapshot of the state at one log index, so writes continue meanwhile. The client
 //! decides where the parts are stored.
 
+mod files;
 mod log;
+mod stream;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,29 +17,31 @@ use raft::AppliedState;
 use storage::Read;
 use storage::chunks::Hold;
 use storage::keys::meta;
-use storage::parts::{self, Part};
+use storage::parts;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use types::command::Envelope;
-use types::file::{ChunkName, FileId, hex};
 use types::ids::{LogIndex, Term};
-use types::limits::{BACKUP_STALL_MAX_MS, DEADLINE_DEFAULT_MS};
+use types::limits::DEADLINE_DEFAULT_MS;
 use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::schema::{BackupRecord, Role};
 use types::{Error, ErrorCode, Result};
-use wire::backup::{BackupLine, BackupPart, BackupStart, FinishedBackup, PartContent};
+use wire::backup::{BackupLine, BackupStart, FinishedBackup, PartContent};
 use wire::error::topic_error;
 use wire::paths;
 
+use self::files::send_files;
+pub use self::files::{each_chunk, part_id, short_id};
+use self::stream::{Pace, line, pass, pass_part};
 use super::auth::{change, write};
 use super::call::{CallFailure, Reply};
 use super::consensus::{Consensus, View, no_leader};
 use super::fatal::{self, Fatal};
-use super::files::{FileService, NODE, needed_chunks};
+use super::files::FileService;
 use super::handler::{CallContext, Handler, HandlerResult, Json, OpensStream};
 use super::operation::{Access, Operation, Retry, Route, ServedBy};
-use crate::limits::BACKUP_BYTES_PER_SECOND;
+use crate::limits::{BACKUP_CHUNKS_LISTED_MAX, BACKUP_DEFAULT_MIB_PER_SECOND};
 
 const ADMIN: Access = Access::Role(Role::Dba, "back up the cluster");
 
@@ -45,7 +50,10 @@ pub const BACKUP: &Operation = &Operation {
     number: 40,
     name: "backup",
     summary: "Get a copy of the state or the log, for `duet backup`",
-    routes: &[Route::get(paths::CLUSTER_BACKUP).reads()],
+    routes: &[
+        Route::get(paths::CLUSTER_BACKUP).reads(),
+        Route::post(paths::CLUSTER_BACKUP_CHANGES).reads(),
+    ],
     access: ADMIN,
     served_by: ServedBy::ThisNode,
     retry: Retry::Always,
@@ -66,9 +74,14 @@ pub struct BackupService {
 /// A request for a copy of the state, or of the log after an entry. The copy includes all writes
 /// that were acknowledged before the call. The response is OVERLOADED if this node is already
 /// sending such a copy.
+#[derive(Clone, Debug, Default)]
 pub struct BackupRequest {
     /// `None` requests the state. A log index requests the log entries after this one.
     pub after: Option<LogIndex>,
+    /// Highest rate in MiB/s, 0 for no limit, or none for the default.
+    pub max_rate_mib: Option<u64>,
+    /// The [`short_id`] of each part of files that the client has.
+    pub known_parts: HashSet<String>,
 }
 
 impl OpensStream for BackupRequest {
@@ -83,7 +96,7 @@ impl OpensStream for BackupRequest {
             tracing::info!(user, "sending a backup");
         }
         let view = service.consensus.view_for(call);
-        service.start(self.after, view).await
+        service.start(self, view).await
     }
 }
 
@@ -107,14 +120,18 @@ impl BackupService {
     }
 
     /// Does the same as a [`BackupRequest`], for a backup that this node makes itself.
-    pub async fn open_own(&self, after: Option<LogIndex>) -> Result<BackupStream> {
-        self.start(after, self.consensus.linearizable_view(soon()))
+    pub async fn open_own(&self, request: BackupRequest) -> Result<BackupStream> {
+        self.start(request, self.consensus.linearizable_view(soon()))
             .await
     }
 
     async fn start(
         &self,
-        after: Option<LogIndex>,
+        BackupRequest {
+            after,
+            max_rate_mib,
+            known_parts,
+        }: BackupRequest,
         view: impl Future<Output = Result<View>>,
     ) -> Result<BackupStream> {
         let place = match after {
@@ -147,7 +164,19 @@ impl BackupService {
             false => view,
         };
         let (sender, body) = mpsc::channel(1);
-        tokio::spawn(send(self.clone(), view, start, sender, (place, hold)));
+        let pace = Pace {
+            mib_per_second: max_rate_mib.unwrap_or(BACKUP_DEFAULT_MIB_PER_SECOND),
+            due: Instant::now(),
+        };
+        tokio::spawn(send(
+            self.clone(),
+            view,
+            start,
+            known_parts,
+            sender,
+            pace,
+            (place, hold),
+        ));
         Ok(BackupStream { log_index, body })
     }
 
@@ -224,22 +253,23 @@ impl BackupService {
 }
 
 /// Sends all lines and parts at a limited rate. Returns early if the client has left or receives
-/// nothing for [`BACKUP_STALL_MAX_MS`].
+/// nothing for [`types::limits::BACKUP_STALL_MAX_MS`].
 async fn send(
     service: BackupService,
     view: View,
     start: BackupStart,
+    known: HashSet<String>,
     body: mpsc::Sender<Bytes>,
+    mut pace: Pace,
     _until_the_end: (OwnedSemaphorePermit, Hold),
 ) {
     let after = start.after;
     if !pass(&body, line(&BackupLine::Start(start))).await {
         return;
     }
-    let mut due = Instant::now();
     let sent = match after {
-        None => send_state(&service, view, &body, &mut due).await,
-        Some(after) => log::send(&service, &view, after, &body, &mut due).await,
+        None => send_state(&service, view, &known, &body, &mut pace).await,
+        Some(after) => log::send(&service, &view, after, &body, &mut pace).await,
     };
     let last = match sent {
         Ok(true) => BackupLine::End,
@@ -260,88 +290,48 @@ async fn send(
 async fn send_state(
     service: &BackupService,
     view: View,
+    known: &HashSet<String>,
     body: &mpsc::Sender<Bytes>,
-    due: &mut Instant,
+    pace: &mut Pace,
 ) -> Result<bool> {
     let (ready, mut copied) = mpsc::channel(1);
+    let (found, mut chunks) = mpsc::channel(BACKUP_CHUNKS_LISTED_MAX);
     let copying = tokio::task::spawn_blocking(move || {
         parts::copy(&*view.state, |part| ready.blocking_send(part).is_ok())?;
-        needed_chunks(&*view.state)
+        drop(ready);
+        for chunk in each_chunk(&*view.state) {
+            if found.blocking_send(chunk?).is_err() {
+                break;
+            }
+        }
+        storage::Result::Ok(())
     });
     while let Some(part) = copied.recv().await {
-        if !pass_part(body, due, PartContent::State, part).await {
+        if !pass_part(body, pace, PartContent::State, part).await {
             return Ok(false);
         }
     }
+    let chunks = futures::stream::poll_fn(move |context| chunks.poll_recv(context));
+    if !send_files(
+        &service.files,
+        &service.consensus,
+        chunks,
+        known,
+        body,
+        pace,
+    )
+    .await?
+    {
+        return Ok(false);
+    }
     match copying.await {
-        Ok(copied) => match service.consensus.stored(copied) {
-            Ok(chunks) => send_files(service, chunks, body, due).await,
-            // `stored` has reported the unreadable state, which stops the node.
-            Err(_) => Ok(false),
-        },
+        // `stored` reports an unreadable state, which stops the node.
+        Ok(copied) => Ok(service.consensus.stored(copied).is_ok()),
         Err(error) => {
             tracing::error!(%error, "copying the state for a backup panicked");
             Ok(false)
         }
     }
-}
-
-/// Sends the chunks of files. Returns false if the client does not receive them.
-///
-/// # Errors
-/// `INTERNAL_ERROR` if no node that responds has one of the chunks. This code is not retryable, so
-/// that the client does not copy the whole state again, most likely in vain.
-async fn send_files(
-    service: &BackupService,
-    chunks: Vec<(ChunkName, FileId)>,
-    body: &mpsc::Sender<Bytes>,
-    due: &mut Instant,
-) -> Result<bool> {
-    let mut part = Part::default();
-    for (name, file) in chunks {
-        let chunk = service.files.chunk(NODE, name).await.map_err(|error| {
-            let (name, reason) = (hex(&name), error.message);
-            let message = format!("cannot copy part {name} of file {file}: {reason}");
-            Error::new(ErrorCode::InternalError, message)
-        })?;
-        let ends = service.consensus.stored(part.add(&name, &chunk))?;
-        if ends && !pass_part(body, due, PartContent::File, std::mem::take(&mut part)).await {
-            return Ok(false);
-        }
-    }
-    Ok(part.pairs == 0 || pass_part(body, due, PartContent::File, part).await)
-}
-
-/// Sends a part when it is due. Returns false if the client does not receive it.
-async fn pass_part(
-    body: &mpsc::Sender<Bytes>,
-    due: &mut Instant,
-    content: PartContent,
-    part: Part,
-) -> bool {
-    tokio::time::sleep_until(*due).await;
-    let seconds = part.bytes.len() as f64 / BACKUP_BYTES_PER_SECOND as f64;
-    *due = Instant::now() + Duration::from_secs_f64(seconds);
-    let head = BackupLine::Part(BackupPart {
-        content,
-        bytes: part.bytes.len() as u64,
-        pairs: part.pairs,
-    });
-    pass(body, line(&head)).await && pass(body, part.bytes.into()).await
-}
-
-/// Returns false if the client has left or does not receive anything.
-async fn pass(body: &mpsc::Sender<Bytes>, bytes: Bytes) -> bool {
-    let timeout = Duration::from_millis(BACKUP_STALL_MAX_MS);
-    let sent = tokio::time::timeout(timeout, body.send(bytes)).await;
-    matches!(sent, Ok(Ok(())))
-}
-
-fn line(line: &BackupLine) -> Bytes {
-    // Serialization cannot fail, because the type has only plain fields and string keys.
-    let mut json = serde_json::to_vec(line).unwrap_or_default();
-    json.push(b'\n');
-    json.into()
 }
 
 /// Records that a backup is complete, for the metrics of all nodes.
@@ -368,7 +358,9 @@ impl Handler for RecordBackup {
     ) -> HandlerResult<FinishedBackup> {
         let call = context.call;
         let planned = service.consensus.planning_view_for(call).await?;
-        let index = service.record(&finished, planned, call.deadline).await?;
+        let index = service
+            .record(&finished, planned, call.deadline.at())
+            .await?;
         Ok(Reply::json(&finished, index)?)
     }
 }

@@ -19,6 +19,7 @@ use wire::sql::{SqlResponse, Status};
 use super::operation::{ErrorShape, Operation, Retry};
 use super::sql::BoundStatement;
 use super::topics::ReleaseRequest;
+use crate::deadline::Deadline;
 use crate::delivery::OnUndelivered;
 use crate::session::ClientSession;
 
@@ -86,7 +87,7 @@ pub struct Call {
     /// True if another node forwarded the call. A forwarded call is never forwarded again.
     pub forwarded: bool,
     /// Time at which the caller stops waiting.
-    pub deadline: Instant,
+    pub deadline: Deadline,
     /// True if the client chose the deadline, false for the default.
     pub timeout_given: bool,
     /// Time at which a consume stops waiting for messages. None if only the request body limits the
@@ -130,7 +131,7 @@ impl Call {
             caller: None,
             client: None,
             forwarded: false,
-            deadline: Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS),
+            deadline: (Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS)).into(),
             timeout_given: false,
             wait_until: None,
             consistency: Consistency::Linearizable,

@@ -1,7 +1,10 @@
 //! The members of the cluster and the operations that change them.
 
+mod progress;
 mod readable;
 mod report;
+
+use std::time::{Duration, Instant};
 
 use raft::{MembershipError, Raft};
 use sql::Catalog;
@@ -13,6 +16,7 @@ use wire::cluster as body;
 use wire::cluster::{ClusterReport, Diagnosis};
 use wire::paths;
 
+pub use self::progress::has_advanced;
 use super::call::{Call, CallFailure, Reply};
 use super::consensus::{Consensus, stopping, too_late};
 use super::findings::findings;
@@ -21,6 +25,8 @@ use super::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
 use super::quorum;
 
 const ADMIN: Access = Access::Role(Role::Dba, "administer the cluster");
+/// Time between two attempts to remove a voter whose files the others are copying.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves the operations under `/v1/api/cluster`.
 pub struct ClusterService {
@@ -253,9 +259,7 @@ impl Handler for RemoveMember {
         MemberInPath(node_id): MemberInPath,
         context: CallContext<'_>,
     ) -> HandlerResult<ClusterReport> {
-        let raft = service.raft().clone();
-        let step = async move { raft.remove(node_id).await };
-        service.step(context.call, step).await
+        service.remove(context.call, node_id).await
     }
 }
 
@@ -349,10 +353,17 @@ impl Handler for Snapshot {
                 "this node's disk is nearly full, and a snapshot would not free any space";
             return Err(CallFailure::new(ErrorCode::DiskFull, message));
         }
-        let taken = tokio::time::timeout_at(context.call.deadline.into(), raft.take_snapshot());
-        let snapshot_index = match taken.await {
-            Ok(taken) => taken.map_err(|_| stopping())?,
-            Err(_) => {
+        let (deadline, mut steps) = (&context.call.deadline, raft.snapshot_steps());
+        let mut taking = std::pin::pin!(raft.take_snapshot());
+        let snapshot_index = loop {
+            if let Some(taken) = deadline.wait_for(&mut taking).await {
+                break taken.map_err(|_| stopping())?;
+            }
+            let before = std::mem::replace(&mut steps, raft.snapshot_steps());
+            if steps != before {
+                deadline.note_progress();
+            }
+            if Instant::now() >= deadline.at() {
                 let error = too_late("timed out while the snapshot was being taken");
                 return Err(error.maybe_applied().into());
             }
@@ -411,24 +422,61 @@ impl ClusterService {
         Ok(report::of(&status, role, archived_seconds_ago))
     }
 
-    /// Runs a membership change and waits for it until the call's deadline. A change that has
-    /// started is completed even if the caller leaves.
+    /// Makes a membership change, and returns the status afterwards.
     async fn step(
         &self,
         call: &Call,
         step: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
     ) -> HandlerResult<ClusterReport> {
-        let step = tokio::spawn(step);
-        match tokio::time::timeout_at(call.deadline.into(), step).await {
-            Ok(Ok(taken)) => taken.map_err(refusal)?,
-            Ok(Err(_)) => return Err(CallFailure::Error(stopping().maybe_applied())),
-            Err(_) => {
-                let error = too_late("timed out; the membership change may still complete");
-                return Err(CallFailure::Error(error.maybe_applied()));
-            }
-        }
+        attempt(call, step).await?.map_err(refusal)?;
         Ok(self.status(Role::Dba).await?)
     }
+
+    /// Removes a member when the other voters have its files. Their copying counts as progress.
+    /// Nothing is removed if the caller leaves meanwhile.
+    async fn remove(&self, call: &Call, node_id: NodeId) -> HandlerResult<ClusterReport> {
+        let (mut needed, mut before) = (None, Vec::<body::Member>::new());
+        loop {
+            let (raft, began) = (self.raft().clone(), Instant::now());
+            let step = async move { raft.retry_removal(node_id, needed).await };
+            let Err(error) = attempt(call, step).await? else {
+                return Ok(self.status(Role::Dba).await?);
+            };
+            let MembershipError::FilesAtRisk {
+                lacking, files_at, ..
+            } = &error
+            else {
+                return Err(refusal(error));
+            };
+            needed = Some(*files_at);
+            tokio::time::sleep(REMOVAL_PAUSE).await;
+            let mut members = self.report(Role::Dba).await?.members;
+            members.retain(|member| lacking.contains(&member.node_id));
+            let mut pairs = before.iter().zip(&members);
+            if pairs.any(|(old, new)| old.node_id != new.node_id || has_advanced(old, new)) {
+                call.deadline.note_progress();
+            }
+            before = members;
+            // A timeout during the next attempt would leave the outcome unknown.
+            if Instant::now() + began.elapsed() >= call.deadline.at() {
+                return Err(refusal(error));
+            }
+        }
+    }
+}
+
+/// Runs a membership change and waits for it until the call's deadline. A change that has started
+/// is completed even if the caller leaves.
+async fn attempt<T: Send + 'static>(
+    call: &Call,
+    step: impl Future<Output = T> + Send + 'static,
+) -> Result<T> {
+    let error = match call.deadline.wait_for(tokio::spawn(step)).await {
+        Some(Ok(taken)) => return Ok(taken),
+        Some(Err(_)) => stopping(),
+        None => too_late("timed out; the membership change may still complete"),
+    };
+    Err(error.maybe_applied())
 }
 
 /// Returns the health of a node that has not joined a cluster or not opened its state yet.
@@ -462,6 +510,7 @@ fn refusal(error: MembershipError) -> CallFailure {
         MembershipError::NumberTaken(_)
         | MembershipError::Refused(_)
         | MembershipError::InProgress
+        | MembershipError::FilesAtRisk { .. }
         | MembershipError::Lagging { .. }
         | MembershipError::CopyingFiles(_) => CallFailure::new(ErrorCode::Conflict, message),
         // The next leader knows whether the change was made, so it can serve the call again.

@@ -77,10 +77,11 @@ impl Consensus {
     /// Returns a snapshot with the freshness that the call requires.
     pub async fn view_for(&self, call: &Call) -> Result<View, Error> {
         let index = match call.consistency {
-            wire::headers::Consistency::Linearizable => self.read_index(call.deadline).await?,
+            wire::headers::Consistency::Linearizable => self.read_index(call.deadline.at()).await?,
             wire::headers::Consistency::Local => 0,
         };
-        self.view_at(index.max(call.min_index), call.deadline).await
+        self.view_at(index.max(call.min_index), call.deadline.at())
+            .await
     }
 
     /// Waits until this node has applied `index`, then returns a snapshot.
@@ -136,7 +137,7 @@ impl Consensus {
     ///   began while this node was a follower. It must begin again, because the session may have
     ///   lost its locks.
     pub async fn planning_view_for(&self, call: &Call) -> Result<(View, Term), CallFailure> {
-        let (view, term) = self.planning_view(call.deadline).await?;
+        let (view, term) = self.planning_view(call.deadline.at()).await?;
         match call.term {
             Some(wanted) if wanted != term => Err(CallFailure::NotLeader),
             None if call.session.locks.is_some() => Err(CallFailure::NotLeader),

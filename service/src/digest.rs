@@ -1,5 +1,7 @@
 //! Hash chains and hashes over this node's own state, for comparing nodes.
 
+mod watched;
+
 use std::sync::Arc;
 
 use sql::{Catalog, Planner};
@@ -13,6 +15,7 @@ use types::{Error, ErrorCode, Result};
 use wire::cluster::{DigestQuery, DigestResponse};
 use wire::paths;
 
+use self::watched::Watched;
 use super::call::{Call, Reply};
 use super::consensus::{Consensus, View, too_late};
 use super::handler::{CallContext, Handler, HandlerResult, Json};
@@ -76,7 +79,7 @@ impl DigestService {
     /// Returns the digest that the query selects.
     async fn digest(&self, query: &DigestQuery, call: &Call) -> Result<Reply<DigestResponse>> {
         let wanted = call.min_index.max(query.index.unwrap_or(0));
-        let view = self.consensus.view_at(wanted, call.deadline).await?;
+        let view = self.consensus.view_at(wanted, call.deadline.at()).await?;
         let value = match (&query.topic, query.index) {
             (Some(topic), None) if !query.scan => {
                 match self.of_partition(&view, topic, query) {
@@ -84,7 +87,7 @@ impl DigestService {
                     // This node may lag behind, so look at a linearizable snapshot before reporting
                     // an error.
                     Err(_) => {
-                        let view = self.consensus.linearizable_view(call.deadline).await?;
+                        let view = self.consensus.linearizable_view(call.deadline.at()).await?;
                         self.of_partition(&view, topic, query)?
                     }
                 }
@@ -164,7 +167,8 @@ impl DigestService {
     }
 
     /// Calls a function that reads the whole state, on a thread that may block. Returns the log
-    /// index of the state, and the result.
+    /// index of the state, and the result. Each record counts as progress, and the scan stops when
+    /// the call ends.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         call: &Call,
@@ -172,7 +176,7 @@ impl DigestService {
     ) -> Result<(LogIndex, T)> {
         let view = self
             .consensus
-            .view_at(call.min_index, call.deadline)
+            .view_at(call.min_index, call.deadline.at())
             .await?;
         let permit = Arc::clone(&self.scanning).try_acquire_owned();
         let permit = permit.map_err(|_| {
@@ -180,18 +184,23 @@ impl DigestService {
             Error::new(ErrorCode::Overloaded, message)
         })?;
         let index = view.index;
+        let deadline = Arc::new(call.deadline.clone());
+        let state = Watched {
+            state: view.state,
+            deadline: Arc::downgrade(&deadline),
+        };
         let scanning = tokio::task::spawn_blocking(move || {
             // Keep the permit until the scan ends, even if the caller leaves.
             let _permit = permit;
-            read(view.state)
+            read(Arc::new(state))
         });
-        match tokio::time::timeout_at(call.deadline.into(), scanning).await {
-            Ok(Ok(result)) => Ok((index, self.consensus.stored(result)?)),
-            Ok(Err(error)) => Err(Error::new(
+        match deadline.wait_for(scanning).await {
+            Some(Ok(result)) => Ok((index, self.consensus.stored(result)?)),
+            Some(Err(error)) => Err(Error::new(
                 ErrorCode::InternalError,
                 format!("the scan failed: {error}"),
             )),
-            Err(_) => Err(too_late("the scan timed out")),
+            None => Err(too_late("the scan timed out")),
         }
     }
 }

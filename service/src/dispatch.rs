@@ -233,6 +233,7 @@ impl Dispatcher {
         let is_sql = call.operation == Sql::OPERATION;
         let outcome = match is_follower && is_sql && self.sql().needs_leader(call) {
             true => Err(CallFailure::NotLeader),
+            false if follows_leader(call) => Box::pin(self.run_while_leading(call)).await,
             false => self.run(call).await,
         };
         match outcome {
@@ -259,6 +260,7 @@ impl Dispatcher {
     ) -> Result<Reply, Error> {
         let mut leadership = self.consensus.leadership_watch();
         let (mut lost_in, mut lost_at) = (None, Instant::now());
+        let mut extended_in = None;
         loop {
             let now = leadership.borrow_and_update().clone();
             match &failure {
@@ -280,7 +282,9 @@ impl Dispatcher {
             if let Some((leader, member)) = leader.filter(|_| later) {
                 call.term = Some(now.term);
                 tried_at = self.consensus.raft().applied();
-                let outcome = if now.is_leader {
+                let outcome = if now.is_leader && follows_leader(call) {
+                    Box::pin(self.run_while_leading(call)).await
+                } else if now.is_leader {
                     self.run(call).await
                 } else {
                     let response = self.forward(leader, &member.rpc, call);
@@ -300,7 +304,12 @@ impl Dispatcher {
                     continue;
                 }
             }
-            let changed = wait_for_change(&mut leadership, call.deadline).await;
+            // The leader may have extended the deadline, so leave time to ask the next one.
+            if call.term > extended_in {
+                extended_in = call.term;
+                call.deadline.note_progress();
+            }
+            let changed = wait_for_change(&mut leadership, call.deadline.at()).await;
             if !changed.map_err(|error| call.not_served(error))? {
                 // If the response to any attempt was lost, the error must say that the call may
                 // have been applied.
@@ -309,6 +318,18 @@ impl Dispatcher {
                     _ if call.lost_after.is_some() => lost(),
                     _ => no_leader(),
                 });
+            }
+        }
+    }
+
+    /// Runs the call on this node, and gives it up when a later term has a leader.
+    async fn run_while_leading(&self, call: &Call) -> Result<Reply, CallFailure> {
+        let term = call.term.unwrap_or(Term::MAX);
+        tokio::select! {
+            biased;
+            outcome = self.run(call) => outcome,
+            () = superseded(self.consensus.leadership_watch(), term) => {
+                Err(CallFailure::Lost(lost()))
             }
         }
     }
@@ -375,7 +396,7 @@ impl Dispatcher {
         let for_leader = call.operation.served_by == ServedBy::Leader;
         if for_leader && self.consensus.raft().leadership().is_leader {
             // Wait for entries of earlier leaders, which may have changed the caller's rights.
-            self.consensus.planning_view(call.deadline).await?;
+            self.consensus.planning_view(call.deadline.at()).await?;
         }
         let context = CallContext::check(call, &self.accounts, self).await?;
         operations::run(&self.services, context).await
@@ -412,6 +433,12 @@ impl Calls for Dispatcher {
     fn detached(&self) -> Arc<dyn Calls> {
         Arc::new(self.clone())
     }
+}
+
+/// Returns true if a statement moves on to the next leader. Only a leader can extend the deadline
+/// of a rewrite, which it finds by the idempotency key.
+fn follows_leader(call: &Call) -> bool {
+    call.idempotency_key.is_some() && call.deadline.stall_timeout().is_some()
 }
 
 /// Waits until no more responses are expected from the leader of `term`, because a later term has a
@@ -533,7 +560,7 @@ mod tests {
                 ip: None,
                 claims: None,
             }),
-            deadline: Instant::now() + Duration::from_millis(30),
+            deadline: (Instant::now() + Duration::from_millis(30)).into(),
             ..Call::new(operation, Bytes::from_static(b"{}"))
         }
     }
@@ -551,10 +578,10 @@ mod tests {
         node.lead().await;
         // Anybody may log in, but the caller needs an account for a copy of the state.
         let call = Call {
-            deadline: Instant::now() + Duration::from_secs(60),
+            deadline: (Instant::now() + Duration::from_secs(60)).into(),
             ..call(Login::OPERATION)
         };
-        let opened = node.dispatcher.open(call, BackupRequest { after: None });
+        let opened = node.dispatcher.open(call, BackupRequest::default());
         let refused = opened.await.err().map(|error| error.code);
         assert_eq!(refused, Some(ErrorCode::TokenExpired));
         node.raft.shutdown().await;
@@ -597,7 +624,7 @@ mod tests {
         let node = Node::start().await;
         node.lead().await;
         let call = Call {
-            deadline: Instant::now() + Duration::from_secs(60),
+            deadline: (Instant::now() + Duration::from_secs(60)).into(),
             term: Some(node.raft.leadership().term),
             ..call(Ack::OPERATION)
         };
@@ -629,7 +656,7 @@ mod tests {
         node.lead().await;
         let again = async |call: Call| {
             let call = Call {
-                deadline: Instant::now() + Duration::from_secs(60),
+                deadline: (Instant::now() + Duration::from_secs(60)).into(),
                 lost_after: Some(0),
                 term: Some(node.raft.leadership().term),
                 ..call

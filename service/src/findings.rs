@@ -272,7 +272,10 @@ fn lagging_or_draining(member: &Member) -> Vec<Finding> {
     if let Some(lag) = member.lag.filter(|lag| *lag > LAG_MAX) {
         found.push(finding(
             format!("node {id} is {lag} log entries behind"),
-            "if the number does not fall, check its disk, its network and its log",
+            match member.snapshot_transfer {
+                Some(_) => "wait for its snapshot; `duet cluster status` shows the progress",
+                None => "if the number does not fall, check its disk, its network and its log",
+            },
         ));
     }
     if member.draining {

@@ -117,7 +117,7 @@ impl<'a> CallContext<'a> {
         // Only the operations of groups need the leader.
         let in_group = matches!(self.call.operation.served_by, ServedBy::Leader);
         for topic in topics {
-            let (caller, deadline) = (self.call.caller()?, self.call.deadline);
+            let (caller, deadline) = (self.call.caller()?, self.call.deadline.at());
             let account = self
                 .accounts
                 .consumer(caller, Some(topic), in_group, deadline);

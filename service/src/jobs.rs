@@ -16,19 +16,23 @@ mod schedules;
 mod upkeep;
 mod user_bytes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use sql::{Catalog, Found, JobPlan, Planner, ReadAhead, StepInput};
 use tokio::sync::Notify;
 use types::command::{Envelope, Idempotency};
-use types::ids::{JobId, LogIndex};
+use types::ids::{JobId, LogIndex, Version, WallTimeUs};
 use types::job::{Job, JobRequest, JobState, JobWork};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
+use types::schema::Role;
 use types::{Error, ErrorCode, Result};
 use wire::results::ResultSet;
 
+use crate::deadline::Deadline;
 use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
 
 pub use self::schedules::{Overdue, overdue};
@@ -61,6 +65,9 @@ pub struct JobService {
     started: Arc<Notify>,
     /// The same for [`JobService::run_every_user`].
     started_every_user: Arc<Notify>,
+    /// The extended deadlines of the clients that wait for their rewrites. The next step stores
+    /// them in the jobs' records. So a rewrite still ends when its client has left.
+    extended: Arc<Mutex<BTreeMap<JobId, WallTimeUs>>>,
 }
 
 impl JobService {
@@ -72,6 +79,7 @@ impl JobService {
             planner,
             started: Arc::default(),
             started_every_user: Arc::default(),
+            extended: Arc::default(),
         }
     }
 
@@ -116,6 +124,7 @@ impl JobService {
                 }
             }
             if !has_work {
+                self.extended.lock().clear();
                 return result;
             }
         }
@@ -161,9 +170,15 @@ impl JobService {
         };
         let state = Arc::clone(&view.state);
         let planned = self.planned(move |planner| planner.job_step(&state, id, input));
-        let Some(JobPlan { plan, job }) = planned.await? else {
+        let Some(JobPlan { mut plan, job }) = planned.await? else {
             return Ok(None);
         };
+        let extended = self.extended.lock().get(&id).copied();
+        if let Some(extended) = extended.filter(|_| job.is_running()) {
+            sql::attach_request(&mut plan.commands, None, extended)?;
+        }
+        // Planning takes long if it skips the tombstones of many rows.
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let envelope = Envelope {
             term,
             actor: job.started_by.clone(),
@@ -238,6 +253,13 @@ impl JobService {
         self.consensus.planned(planned.map_err(|_| stopping())?)
     }
 
+    /// Returns a deadline as wall time, by the clock that also gives log entries their times.
+    pub(crate) fn by_wall_clock(&self, deadline: &Deadline) -> WallTimeUs {
+        let left = deadline.at().saturating_duration_since(Instant::now());
+        let left = i64::try_from(left.as_micros()).unwrap_or(i64::MAX);
+        self.consensus.raft().now().wall_time.saturating_add(left)
+    }
+
     /// Wakes the leader's loop, because a job was started.
     pub fn wake(&self) {
         self.started.notify_one();
@@ -265,17 +287,42 @@ impl JobService {
         Ok(found.map(|job| job.id))
     }
 
+    /// Returns the last step that counts as progress for a request that waits for a job.
+    fn last_step(
+        &self,
+        state: &dyn storage::Read,
+        job: &Found<Job>,
+        is_own: bool,
+    ) -> Result<Option<Version>> {
+        Ok(match &job.record.work {
+            // Blocked writers must not pile up, and the role `user` must not block them for hours.
+            JobWork::Rewrite(rewrite) if !is_own || rewrite.role <= Role::User => None,
+            // A purge may have to wait for such jobs.
+            JobWork::Purge { .. } => {
+                let all = self.consensus.stored(self.catalog.all_jobs(state))?;
+                let awaited = all.iter().filter(|other| {
+                    matches!(
+                        other.record.work,
+                        JobWork::Purge { .. } | JobWork::Rewrite(_)
+                    )
+                });
+                awaited.map(|other| other.version).max()
+            }
+            _ => Some(job.version),
+        })
+    }
+
     /// Waits until a job has succeeded, and returns its record.
     ///
     /// # Errors
     /// The error with which the job failed, `SQL_EXECUTION_ERROR` if its table, index or column was
     /// dropped, and those of [`JobService::wait_for_end`].
-    pub async fn wait_for_success(&self, id: JobId, deadline: Instant) -> Result<Found<Job>> {
+    pub async fn wait_for_success(&self, id: JobId, deadline: &Deadline) -> Result<Found<Job>> {
         let job = self.catalog.job(&*self.consensus.local_view().state, id);
         let job = self.consensus.stored(job)?;
         // The messages of a backfill stay when it is cancelled.
         let may_send = job.is_none_or(|job| job.record.work == JobWork::Backfill);
-        let Some(found) = self.wait_for_end(id, deadline).await? else {
+        let Some(found) = self.wait_for_end(id, true, deadline).await? else {
             let message = "the table, index, column or source of the statement was dropped while \
                            it was running";
             let mut error = Error::new(ErrorCode::SqlExecutionError, message);
@@ -289,11 +336,17 @@ impl JobService {
     }
 
     /// Waits until a job has ended, and returns its record. Returns `None` if the job was
-    /// cancelled.
+    /// cancelled. `is_own` says that the caller has started it. Steps extend the deadline.
     ///
     /// # Errors
     /// `DEADLINE_EXCEEDED`, maybe applied, if the job is still running at the deadline.
-    pub async fn wait_for_end(&self, id: JobId, deadline: Instant) -> Result<Option<Found<Job>>> {
+    pub async fn wait_for_end(
+        &self,
+        id: JobId,
+        is_own: bool,
+        deadline: &Deadline,
+    ) -> Result<Option<Found<Job>>> {
+        let mut seen = None;
         let mut applied = self.consensus.applied_watch();
         loop {
             applied.borrow_and_update();
@@ -302,10 +355,21 @@ impl JobService {
             let Some(found) = found.filter(|found| found.record.is_running()) else {
                 return self.consensus.stored(self.catalog.job(&*state, id));
             };
-            match tokio::time::timeout_at(deadline.into(), applied.changed()).await {
+            let is_rewrite = matches!(found.record.work, JobWork::Rewrite(_));
+            let step = self.last_step(&*state, &found, is_own)?;
+            if step > seen {
+                seen = step;
+                deadline.note_progress();
+                if is_rewrite && deadline.stall_timeout().is_some() {
+                    self.extended
+                        .lock()
+                        .insert(id, self.by_wall_clock(deadline));
+                }
+            }
+            match tokio::time::timeout_at(deadline.at().into(), applied.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(stopping().maybe_applied()),
-                Err(_) => return Err(still_running(&found.record)),
+                Err(_) => return Err(still_running(&found.record, is_own)),
             }
             // Do not read the job's record after every single entry.
             tokio::time::sleep(Duration::from_millis(JOB_WAIT_INTERVAL_MS)).await;
@@ -351,7 +415,7 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
     }))
 }
 
-fn still_running(job: &Job) -> Error {
+fn still_running(job: &Job, is_own: bool) -> Error {
     let what_next = match job.work {
         JobWork::BuildIndex
         | JobWork::RebuildIndexes
@@ -360,6 +424,7 @@ fn still_running(job: &Job) -> Error {
         | JobWork::Purge { .. }
         | JobWork::EveryUser(_)
         | JobWork::Backfill => "continues in the background",
+        JobWork::Rewrite(_) if !is_own => "blocks writes to its table",
         JobWork::Rewrite(_) | JobWork::Load { .. } => "is being cancelled",
     };
     let message = format!(

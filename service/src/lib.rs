@@ -22,6 +22,7 @@ pub mod cluster;
 pub mod consensus;
 mod counted;
 pub mod counters;
+pub mod deadline;
 pub mod delivery;
 pub mod digest;
 pub mod dispatch;

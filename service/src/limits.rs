@@ -167,14 +167,15 @@ pub const FILE_REPAIR_INTERVAL_MS: u64 = 10_000;
 /// Interval at which a learner looks for chunks that it lacks. It is short, because a learner
 /// becomes a voter only when it has all chunks.
 pub const FILE_REPAIR_LEARNER_INTERVAL_MS: u64 = 200;
-/// Minimum length of the pause after a search for chunks or for unused files, as a multiple of the
-/// duration of the search.
+/// Minimum length of the pause after a search for chunks, as a multiple of its duration.
 pub const FILE_REPAIR_PAUSE_FACTOR: u32 = 20;
+/// The same for a sweep. It rests for half of its own duration, so it works a tenth of the time.
+pub const FILE_SWEEP_PAUSE_FACTOR: u32 = 4;
 /// Highest rate at which a node fetches missing chunks, so that requests are not delayed.
 pub const FILE_REPAIR_BYTES_PER_SECOND: u64 = 32 * MIB as u64;
-/// Bytes of rows or messages that a search for unused files reads before it pauses.
+/// Bytes of records that one step of the sweep or of the index of files reads. A pause follows.
 pub const FILE_SWEEP_STEP_BYTES: usize = 4 * MIB;
-/// Files whose records are removed in one log entry.
+/// Records that one such step changes. Further steps change the rest.
 pub const FILE_SWEEP_RECORDS: usize = 100;
 
 // ---- Topics and groups -----------------------------------------------------------------------
@@ -238,8 +239,10 @@ pub const AUDIT_INTERVAL_MS: u64 = 10_000;
 
 // ---- Backups ----------------------------------------------------------------------------------
 
-/// Highest rate at which a node sends its state for a backup.
-pub const BACKUP_BYTES_PER_SECOND: u64 = 64 * MIB as u64;
+/// Highest rate at which a node sends a backup, in MiB/s, unless the request has another one.
+pub const BACKUP_DEFAULT_MIB_PER_SECOND: u64 = 64;
+/// Number of names of chunks that a backup reads from the state before it sends the chunks.
+pub const BACKUP_CHUNKS_LISTED_MAX: usize = 1_024;
 
 // ---- Monitoring of replicas -------------------------------------------------------------------
 
@@ -278,6 +281,9 @@ pub const FORWARD_IN_FLIGHT_MAX: usize = 8_192;
 pub const FORWARD_MARGIN_PERCENT: u32 = 10;
 /// Longest time that is reserved for returning a response; see [`FORWARD_MARGIN_PERCENT`].
 pub const FORWARD_MARGIN_MAX_MS: u64 = 100;
+/// Longest time by which progress extends the deadline of a request. It is a year, and only keeps
+/// times from overflowing. Beyond: `DEADLINE_EXCEEDED`.
+pub const DEADLINE_EXTENSION_MAX_MS: u64 = 365 * 24 * 3_600_000;
 /// Size of the parts in which the leader sends a response to another node. Each fits into a message
 /// (`RPC_MESSAGE_MAX_BYTES`).
 pub const FORWARD_PART_BYTES: usize = MIB;

@@ -1,8 +1,9 @@
 //! Stores the contents of the files that rows refer to, as immutable chunks in the data directory.
 //!
 //! ```text
-//! <data-dir>/files/NAME   a complete chunk; NAME is the SHA-256 of its bytes, in hexadecimal
-//! <data-dir>/files-new/N  a chunk that is being written; removed at the next start
+//! <data-dir>/files/NAME     a recent chunk; NAME is the SHA-256 of its bytes, in hexadecimal
+//! <data-dir>/files/NA/NAME  a settled chunk, under the first two digits of its name
+//! <data-dir>/files-new/N    a chunk that is being written; removed at the next start
 //!
 //! chunk := "DUETFILE"
 //!          format (u32, 1)
@@ -13,8 +14,8 @@
 //! ```
 //! Numbers are big-endian. Each chunk names its file, so two files never share one, and a chunk can
 //! be removed with its file. A chunk is synced before it gets its name, so a file in `files` is
-//! always complete. It never changes, and can be copied at any time. While a copy is made,
-//! [`ChunkStore::hold`] keeps chunks from being removed.
+//! always complete. It never changes. While a backup is made, [`ChunkStore::hold`] keeps chunks
+//! from being removed. Releases up to f516a101 know only the directory of recent chunks.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -128,11 +129,8 @@ impl ChunkStore {
     /// # Errors
     /// `InvalidData` if the chunk is damaged.
     pub fn get(&self, name: &ChunkName) -> io::Result<Option<Vec<u8>>> {
-        let path = self.path(name);
-        let chunk = match fs::read(&path) {
-            Ok(chunk) => chunk,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
+        let Some((chunk, path)) = self.find(name, |path| Ok((fs::read(&path)?, path)))? else {
+            return Ok(None);
         };
         if chunk.len() < HEADER_BYTES || name_of(&chunk) != *name {
             let message = format!("{} is damaged", path.display());
@@ -143,29 +141,38 @@ impl ChunkStore {
 
     /// Returns true if the node has the chunk. Does not read it.
     pub fn has(&self, name: &ChunkName) -> io::Result<bool> {
-        fs::exists(self.path(name))
+        Ok(self.find(name, fs::metadata)?.is_some())
     }
 
-    /// Returns the names of all chunks.
-    pub fn names(&self) -> io::Result<Vec<ChunkName>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.complete)? {
-            names.extend(entry?.file_name().to_str().and_then(parse_name));
+    /// Returns the names of the chunks that are not settled.
+    pub fn recent(&self) -> io::Result<Vec<ChunkName>> {
+        names_in(&self.complete)
+    }
+
+    /// Returns the names of the settled chunks that begin with this byte.
+    pub fn settled(&self, first: u8) -> io::Result<Vec<ChunkName>> {
+        Ok(if_found(names_in(&self.settled_directory(first)))?.unwrap_or_default())
+    }
+
+    /// Moves a chunk out of the directory of recent chunks, if it is there. The move needs no sync,
+    /// because the chunk is found in either place.
+    pub fn settle(&self, name: &ChunkName) -> io::Result<()> {
+        let directory = self.settled_directory(name[0]);
+        if !fs::exists(&directory)? {
+            fs::create_dir_all(&directory)?;
+            sync(&self.complete)?;
         }
-        Ok(names)
+        if_found(fs::rename(self.path(name), self.settled_path(name))).map(drop)
     }
 
     /// Returns the file that a chunk belongs to. Returns `None` if the chunk does not exist, or if
     /// its header is damaged.
     pub fn file_of(&self, name: &ChunkName) -> io::Result<Option<FileId>> {
         let mut header = [0; HEADER_BYTES];
-        let read = File::open(self.path(name)).and_then(|mut file| file.read_exact(&mut header));
-        match read {
-            Ok(()) => Ok(file_in(&header)),
-            Err(error) => match error.kind() {
-                ErrorKind::NotFound | ErrorKind::UnexpectedEof => Ok(None),
-                _ => Err(error),
-            },
+        match self.find(name, |path| File::open(path)?.read_exact(&mut header)) {
+            Ok(read) => Ok(read.and_then(|()| file_in(&header))),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -174,10 +181,9 @@ impl ChunkStore {
         if Arc::strong_count(&self.holds) > 1 {
             return Ok(false);
         }
-        match fs::remove_file(self.path(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Ok(true),
-        }
+        if_found(fs::remove_file(self.path(name)))?;
+        if_found(fs::remove_file(self.settled_path(name)))?;
+        Ok(true)
     }
 
     /// Keeps all chunks from being removed until the returned value is dropped. A backup calls this
@@ -191,6 +197,42 @@ impl ChunkStore {
     fn path(&self, name: &ChunkName) -> PathBuf {
         self.complete.join(hex(name))
     }
+
+    fn settled_directory(&self, first: u8) -> PathBuf {
+        self.complete.join(hex(&[first]))
+    }
+
+    fn settled_path(&self, name: &ChunkName) -> PathBuf {
+        self.settled_directory(name[0]).join(hex(name))
+    }
+
+    /// Accesses a chunk in either place. Chunks move only from the first place to the second, so
+    /// this also finds one that moves meanwhile.
+    fn find<T>(
+        &self,
+        name: &ChunkName,
+        mut access: impl FnMut(PathBuf) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
+        match if_found(access(self.path(name)))? {
+            None => if_found(access(self.settled_path(name))),
+            found => Ok(found),
+        }
+    }
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn names_in(directory: &Path) -> io::Result<Vec<ChunkName>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        names.extend(entry?.file_name().to_str().and_then(parse_name));
+    }
+    Ok(names)
 }
 
 /// Syncs a directory, so that new and renamed files in it survive a power loss.
@@ -240,7 +282,7 @@ mod tests {
         drop(store);
 
         let store = ChunkStore::open(dir.path()).unwrap();
-        assert_eq!(store.names().unwrap().len(), 2);
+        assert_eq!(store.recent().unwrap().len(), 2);
         assert_eq!(store.get(&name).unwrap(), Some(chunk(0, b"content")));
         assert_eq!(store.file_of(&name).unwrap(), Some(ID));
         assert!(store.remove(&name).unwrap() && store.remove(&name).unwrap());
@@ -256,7 +298,7 @@ mod tests {
         fs::write(store.new.join("0"), b"half").unwrap();
         let store = ChunkStore::open(dir.path()).unwrap();
         assert_eq!(fs::read_dir(&store.new).unwrap().count(), 0);
-        assert!(store.names().unwrap().is_empty());
+        assert!(store.recent().unwrap().is_empty());
     }
 
     #[test]
@@ -272,6 +314,29 @@ mod tests {
             store.put(&whole).unwrap();
             assert_eq!(store.get(&name).unwrap(), Some(whole.clone()));
         }
+    }
+
+    #[test]
+    fn a_settled_chunk_is_found_replaced_and_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = ChunkStore::open(dir.path()).unwrap();
+        let whole = chunk(0, b"content");
+        let name = store.put(&whole).unwrap();
+        store.settle(&name).unwrap();
+        assert!(store.recent().unwrap().is_empty() && store.has(&name).unwrap());
+        assert_eq!(store.settled(name[0]).unwrap(), [name]);
+        assert_eq!(store.file_of(&name).unwrap(), Some(ID));
+
+        let text = hex(&name);
+        fs::write(dir.path().join("files").join(&text[..2]).join(&text), b"").unwrap();
+        assert_eq!(store.get(&name).unwrap_err().kind(), ErrorKind::InvalidData);
+        store.put(&whole).unwrap();
+        for _ in 0..3 {
+            assert_eq!(store.get(&name).unwrap(), Some(whole.clone()));
+            store.settle(&name).unwrap();
+        }
+        store.put(&whole).unwrap();
+        assert!(store.remove(&name).unwrap() && !store.has(&name).unwrap());
     }
 
     #[test]
@@ -293,6 +358,6 @@ mod tests {
         for name in ["lost+found", &"AB".repeat(32), &"+f".repeat(32)] {
             fs::write(store.complete.join(name), b"").unwrap();
         }
-        assert!(store.names().unwrap().is_empty());
+        assert!(store.recent().unwrap().is_empty());
     }
 }

@@ -37,6 +37,11 @@ pub const DEFINITIONS_MEMORY_MAX_BYTES: usize = 64 * MIB;
 /// Bytes of a new table file after which RocksDB starts to sync it. Syncing the whole file at its
 /// end would delay the log, which uses the same disk.
 pub const STORAGE_SYNC_BYTES: u64 = MIB as u64;
+/// The state keeps table files open up to one of so many parts of the process's limit of file
+/// descriptors. Beyond: it closes the least recently used ones, and opens them again for a read.
+pub const DESCRIPTOR_PARTS_PER_STATE: u64 = 8;
+/// The same for the log, and again for the transactions that are on disk.
+pub const DESCRIPTOR_PARTS_PER_LOG: u64 = 64;
 /// Size at which RocksDB starts a new file of its own text log.
 pub const STORAGE_INFO_LOG_BYTES: usize = 16 * MIB;
 

@@ -37,6 +37,21 @@ impl Part {
     }
 }
 
+/// Finds the end of a [`Part`] from the sizes of its values.
+#[derive(Debug, Default)]
+pub struct Cutter {
+    bytes: usize,
+}
+
+impl Cutter {
+    /// Returns the result that [`Part::add`] has for a value of this size.
+    pub fn ends_after(&mut self, key: &[u8], value_bytes: usize) -> bool {
+        let pair_bytes = 2 * size_of::<u32>() + key.len() + value_bytes;
+        self.bytes += pair_bytes;
+        ends_part(self.bytes, pair_bytes, key)
+    }
+}
+
 /// Passes each part of the state to `take`, until `take` returns false. Leaves out the records that
 /// identify the cluster and its nodes, including the key that signs tokens.
 pub fn copy(state: &dyn Read, mut take: impl FnMut(Part) -> bool) -> Result<()> {
@@ -137,6 +152,16 @@ mod tests {
         };
         copy(&*engine.snapshot(), all).unwrap();
         parts
+    }
+
+    #[test]
+    fn a_cutter_ends_a_part_where_its_values_would() {
+        let (mut part, mut cutter, value) = (Part::default(), Cutter::default(), vec![0; 300_000]);
+        for key in 0..60 {
+            let ends = part.add(&[key], &value).unwrap();
+            assert_eq!(cutter.ends_after(&[key], value.len()), ends);
+            assert_eq!(cutter.bytes, part.bytes.len());
+        }
     }
 
     #[test]

@@ -137,6 +137,8 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
         (SCHEDULE.changed(b"pk"), "000118000000020000000403706b"),
         (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
+        (catalog::file_use(types::file::FileId { period: 2, number: [3; 16] }, b"pk"), "0001390000000203030303030303030303030303030303706b"),
+        (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
         (changes::log(2), "00011900000002"),
         (changes::period(2, version(3, 4)), "00011a00000002000000000000000300000004"),
         (changes::change(2, version(3, 4), Some("ann"), version(5, 6)), "00011a0000000200000000000000030000000401616e6e0001000000000000000500000006"),

@@ -166,6 +166,44 @@ fn a_log_takes_little_more_space_than_its_entries() {
     assert_eq!(log.usage().unwrap().table_bytes, 0);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_state_opens_few_of_its_tables_but_checks_the_size_of_all() {
+    const TABLES: u8 = 150;
+    let dir = tempfile::tempdir().unwrap();
+    let state = RocksEngine::open_state(dir.path()).unwrap();
+    // RocksDB does not merge files whose keys do not overlap.
+    for number in 0..TABLES {
+        let key = [&Kind::Row.prefix()[..], &[number]].concat();
+        let value = Vec::new();
+        state
+            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .unwrap();
+        state.flush().unwrap();
+    }
+    drop(state);
+    let state = RocksEngine::open_state(dir.path()).unwrap();
+    let paths = |dir: &Path| {
+        fs::read_dir(dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let open: Vec<PathBuf> = paths("/proc/self/fd".as_ref())
+        .flat_map(fs::read_link)
+        .collect();
+    let tables = paths(dir.path()).filter(|path| path.extension().is_some_and(|e| e == "sst"));
+    let closed: Vec<PathBuf> = tables.filter(|path| !open.contains(path)).collect();
+    assert!(closed.len() > usize::from(TABLES / 2), "{}", closed.len());
+    drop(state);
+
+    fs::write(&closed[0], "cut").unwrap();
+    let error = RocksEngine::open_state(dir.path()).map(drop).unwrap_err();
+    assert!(
+        error.to_string().contains(closed[0].to_str().unwrap()),
+        "{error}"
+    );
+}
+
 #[test]
 fn a_state_with_a_missing_table_does_not_open() {
     let dir = tempfile::tempdir().unwrap();

@@ -2,9 +2,9 @@
 
 use prost::Message as _;
 use storage::keys;
-use storage::{Batch, Error};
+use storage::{Batch, Error, file_uses};
 use types::Feature;
-use types::command::{RouteTarget, RowEvent};
+use types::command::{NO_TABLE, RouteTarget, RowEvent};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::outcome::AppendedRange;
 use types::schema::{PayloadMode, RowOp};
@@ -96,6 +96,7 @@ pub(crate) fn append_one(
     tail.next += 1;
     tail.bytes += stored.len() as u64;
     tail.chain = message.chain;
+    index_files(batch, at, &key, message)?;
     batch.put(key, stored);
     tail.store(batch, topic_id, partition);
     if !message.user.is_empty() {
@@ -103,6 +104,22 @@ pub(crate) fn append_one(
     }
     arrival::index(batch, at, (topic_id, partition), offset, message)?;
     Ok(offset)
+}
+
+/// Records that the message under this key uses the files in its rows.
+pub(crate) fn index_files(
+    batch: &mut Batch,
+    at: ApplyContext,
+    key: &[u8],
+    message: &Message<'_>,
+) -> storage::Result<()> {
+    // A published message has JSON instead of a row.
+    if message.table_id != NO_TABLE {
+        for row in [message.before, message.after].into_iter().flatten() {
+            file_uses::add(batch, at.version, key, row)?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds an offset to `appended`. Extends the range that ends just before the offset, or starts a

@@ -9,6 +9,14 @@ use utoipa::ToSchema;
 
 use crate::error::TopicErrorBody;
 
+/// The body of `POST /v1/api/cluster/backup/changes`.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+pub struct KnownParts {
+    /// The parts of files that the client has. The node sends their chunks with empty values. Each
+    /// is the first 16 hexadecimal digits of the SHA-256 over the names of the part's chunks.
+    pub known_parts: Vec<String>,
+}
+
 /// A line of the response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "lowercase")]

@@ -123,6 +123,9 @@ pub struct Member {
     /// Reason why the member cannot use its new certificate files. Only for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_error: Option<String>,
+    /// The snapshot that the member is receiving, if any. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_transfer: Option<SnapshotTransfer>,
 }
 
 impl Member {
@@ -130,6 +133,18 @@ impl Member {
     pub fn responds(&self) -> bool {
         self.role != MemberRole::Unreachable
     }
+}
+
+/// The progress of a member that receives a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SnapshotTransfer {
+    /// Bytes of the snapshot that the member has. The number can fall when the transfer starts
+    /// again.
+    pub bytes: u64,
+    /// Size of the snapshot in bytes.
+    pub total_bytes: u64,
+    /// True once all files have arrived.
+    pub installing: bool,
 }
 
 /// Says whether the cluster can commit writes, as far as one node can tell.

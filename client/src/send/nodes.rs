@@ -128,6 +128,19 @@ impl Node {
         }
     }
 
+    /// Returns when the node has not responded for this time, although it was probed after half
+    /// of it.
+    pub async fn until_silent_for(&self, time: Duration) {
+        loop {
+            sleep(time / 2).await;
+            tokio::select! {
+                biased;
+                _ = self.clone().probe() => {}
+                () = wait_awake(time / 2) => return,
+            }
+        }
+    }
+
     /// Never returns.
     async fn probe_when_silent(&self, silence: Duration) {
         let mut due = Instant::now() + silence;

@@ -49,6 +49,15 @@ pub fn processor_time(process: u32) -> Duration {
     Duration::from_millis(ticks * TICK_MS)
 }
 
+/// Returns the bytes that the process has read from files, cached or not. Panics if it has ended.
+pub fn read_bytes(process: u32) -> u64 {
+    let counts = fs::read_to_string(format!("/proc/{process}/io")).expect("the process runs");
+    let bytes = counts.lines().find_map(|line| line.strip_prefix("rchar: "));
+    bytes
+        .and_then(|bytes| bytes.parse().ok())
+        .expect("the kernel counts reads")
+}
+
 /// Returns a value from `/proc/PID/status`.
 fn status<T>(process: u32, name: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;

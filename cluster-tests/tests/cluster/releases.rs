@@ -1,6 +1,7 @@
 //! This build opens the data of every release, gives the same answers, and keeps its interface.
 
 mod dropped_group;
+mod files;
 mod programs;
 
 use std::path::{Path, PathBuf};

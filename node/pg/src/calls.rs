@@ -48,7 +48,7 @@ pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()>
     };
     let local = IpAddr::from([127, 0, 0, 1]);
     let (edge, _slot) = admission
-        .admit_in_session(Some(ROOT), local, call.deadline)
+        .admit_in_session(Some(ROOT), local, call.deadline.at())
         .await?;
     edge.dispatcher.serve(call).await.check_status()
 }
@@ -84,7 +84,7 @@ impl Client {
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
         let user = Some(self.caller.user.as_str());
         self.admission
-            .admit_in_session(user, self.ip, call.deadline)
+            .admit_in_session(user, self.ip, call.deadline.at())
             .await
     }
 

@@ -173,7 +173,7 @@ impl Login {
             client: Some(ip),
             ..call(PasswordLogin::OPERATION, &request)?
         };
-        let deadline = call.deadline;
+        let deadline = call.deadline.at();
         let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
         let reply = edge.dispatcher.serve(call).await;
         let response: wire::auth::LoginResponse = match answer(&reply) {

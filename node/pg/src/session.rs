@@ -22,6 +22,7 @@ use pgwire::messages::response::TransactionStatus;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use service::call::{Call, Reply};
+use service::deadline::Deadline;
 use service::handler::Handler;
 use service::share::Shares;
 use service::sql::{
@@ -641,7 +642,7 @@ impl Session {
             "COMMIT" => DEADLINE_MAX_MS,
             _ => DEADLINE_DEFAULT_MS,
         };
-        self.request_within(state, statement, deadline_ms).await
+        self.request_within(state, statement, deadline_ms, 0).await
     }
 
     /// Sends a statement to which `statement_timeout` applies. `may_commit` is true for a write
@@ -681,8 +682,10 @@ impl Session {
             statement.parsed = None;
         }
         let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());
-        let result = self.request_within(state, statement, deadline.ms).await;
-        result.map_err(|error| deadline.explain(error, may_commit))
+        let result = self.request_within(state, statement, deadline.ms, deadline.extension_ms);
+        result
+            .await
+            .map_err(|error| deadline.explain(error, may_commit))
     }
 
     /// Sends a statement to the SQL service.
@@ -691,12 +694,13 @@ impl Session {
         state: &mut SessionState,
         statement: BoundStatement,
         deadline_ms: u64,
+        extension_ms: u64,
     ) -> Result<ResultRows> {
         let call = sql_call(BoundStatement {
             namespace: Some(state.chosen.namespace().to_owned()),
             ..statement
         })?;
-        let reply = self.serve(state, call, deadline_ms).await?;
+        let reply = self.serve(state, call, deadline_ms, extension_ms).await?;
         let response = match reply.body {
             service::call::Body::Results(response) => *response,
             service::call::Body::Json(_) => answer(&reply)?,
@@ -721,16 +725,23 @@ impl Session {
         call: Call,
         deadline_ms: u64,
     ) -> Result<T> {
-        answer(&self.serve(state, call, deadline_ms).await?)
+        answer(&self.serve(state, call, deadline_ms, 0).await?)
     }
 
     /// Serves a call of the client's user. The reply can be an error.
-    async fn serve(&self, state: &mut SessionState, call: Call, deadline_ms: u64) -> Result<Reply> {
+    async fn serve(
+        &self,
+        state: &mut SessionState,
+        call: Call,
+        deadline_ms: u64,
+        extension_ms: u64,
+    ) -> Result<Reply> {
+        let timeout = Duration::from_millis(deadline_ms);
         let call = self.client.own(Call {
             min_index: state.seen,
             session: state.session(self.backend_pid),
             traceparent: state.traceparent.clone(),
-            deadline: Instant::now() + Duration::from_millis(deadline_ms),
+            deadline: Deadline::extensible(Instant::now() + timeout, timeout, extension_ms),
             ..call
         });
         let (edge, mut slot) = self.client.admit(&call).await?;

@@ -218,6 +218,7 @@ impl<'a> Sent<'a> {
         let is_long = self.statement().runs_any(|statement| {
             let words = ["ALTER", "CREATE", "DELETE", "LOCK", "REINDEX", "UPDATE"];
             matches!(statement, Statement::EveryUser(_))
+                || matches!(statement, Statement::DropUsers(drop) if drop.purges)
                 || words.iter().any(|word| statement.kind().starts_with(word))
         });
         match is_long || self.locks_session(|action| action == AdvisoryAction::Lock) {
@@ -315,6 +316,7 @@ mod tests {
         }
         for (text, deadline) in [
             ("alter table t ADD PRIMARY KEY (a)", DEADLINE_MAX_MS),
+            ("DROP USER ann PURGE", DEADLINE_MAX_MS),
             ("DO $$ BEGIN CREATE INDEX ON t (a); END $$", DEADLINE_MAX_MS),
             ("EXECUTE AS USER 'ann' (DELETE FROM t)", DEADLINE_MAX_MS),
             ("SELECT PG_ADVISORY_LOCK_shared(1)", DEADLINE_MAX_MS),

@@ -2,6 +2,7 @@
 //! session's calls. The leader applies the second one, because it has the locks.
 
 use sql::settings::{LOCK_TIMEOUT, STATEMENT_TIMEOUT, shown_timeout};
+use types::limits::DEADLINE_MAX_MS;
 use types::{Error, ErrorCode};
 
 /// The names of the settings.
@@ -44,6 +45,12 @@ impl Timeouts {
         Deadline {
             ms: if is_timeout { timeout_ms } else { allowed_ms },
             is_timeout,
+            extension_ms: match timeout_ms {
+                // Statements with the usual deadline start no background job.
+                _ if allowed_ms < DEADLINE_MAX_MS => 0,
+                0 => u64::MAX,
+                _ => timeout_ms.saturating_sub(allowed_ms),
+            },
         }
     }
 }
@@ -53,6 +60,8 @@ impl Timeouts {
 pub struct Deadline {
     /// The time in milliseconds.
     pub ms: u64,
+    /// The milliseconds that the progress of a background job can add.
+    pub extension_ms: u64,
     /// True if it is the `statement_timeout`, and false if it is the server's limit.
     is_timeout: bool,
 }
@@ -83,6 +92,16 @@ mod tests {
     #[test]
     fn a_timeout_never_lengthens_the_deadline() {
         assert_eq!([0, 5, 2_000].map(|ms| deadline(ms).ms), [1_000, 5, 1_000]);
+    }
+
+    #[test]
+    fn progress_extends_a_long_statement_up_to_its_timeout() {
+        let extension = |statement_ms| {
+            let mut timeouts = Timeouts::default();
+            timeouts.set(STATEMENT_TIMEOUT, statement_ms);
+            timeouts.deadline(DEADLINE_MAX_MS).extension_ms
+        };
+        assert_eq!([0, 5, 600_007].map(extension), [u64::MAX, 0, 7]);
     }
 
     #[test]

@@ -245,6 +245,7 @@ mod tests {
         let stored = |segment: &Segment| Stored {
             name: segment.name(),
             changed_at: chrono::Utc::now(),
+            bytes: 0,
         };
         Archive::new(segments.iter().map(stored).collect(), Vec::new())
     }

@@ -1,6 +1,7 @@
 //! `duet backup --to URL`: copies the state of a running cluster. Nodes do the same on a schedule.
 
 use std::collections::HashSet;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use indicatif::ProgressBar;
 use ulid::Ulid;
 
 use super::error::{BackupError, is_temporary};
+use super::known::{Known, Verify};
 use super::manifest::{Backup, Manifest, PartRecord};
 use super::parts;
 use super::running::{Running, Work};
@@ -26,11 +28,22 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Makes a backup, and reports it to the cluster.
-pub async fn run(source: &Source, target: &Target) -> Result<Backup, BackupError> {
+pub async fn run(source: &Source, target: &Target, verify: Verify) -> Result<Backup, BackupError> {
+    run_from(source, target, verify, &OnceLock::new()).await
+}
+
+/// Same as [`run`]. Sets `first_index` to the log index of the state when it begins to copy it.
+/// After another attempt, the backup has a later index.
+pub async fn run_from(
+    source: &Source,
+    target: &Target,
+    verify: Verify,
+    first_index: &OnceLock<u64>,
+) -> Result<Backup, BackupError> {
     target.check_key().await?;
     let running = Running::begin(target, Work::Backup).await?;
     let began = Instant::now();
-    let made = make(source, target, &running).await;
+    let made = make(source, target, &running, verify, first_index).await;
     running.end().await;
     let backup = made?;
     let finished = FinishedBackup {
@@ -49,10 +62,16 @@ pub async fn run(source: &Source, target: &Target) -> Result<Backup, BackupError
 
 /// Copies the state. If the connection to a node breaks, starts again with the next node. Parts
 /// that were stored before are not stored again, unless they were deleted meanwhile.
-async fn make(source: &Source, target: &Target, running: &Running) -> Result<Backup, BackupError> {
+async fn make(
+    source: &Source,
+    target: &Target,
+    running: &Running,
+    verify: Verify,
+    first_index: &OnceLock<u64>,
+) -> Result<Backup, BackupError> {
     let mut attempt = 1;
     loop {
-        let made = match copy(source, target).await {
+        let made = match copy(source, target, verify, first_index).await {
             Ok(manifest) => complete(target, running, manifest).await,
             Err(error) => Err(error),
         };
@@ -101,11 +120,16 @@ async fn complete(
     Ok(None)
 }
 
-async fn copy(source: &Source, target: &Target) -> Result<Manifest, BackupError> {
-    let known = target.list(Directory::Parts).await?;
-    let known: HashSet<String> = known.into_iter().map(|stored| stored.name).collect();
-    let stream = source.copy(None).await?;
+async fn copy(
+    source: &Source,
+    target: &Target,
+    verify: Verify,
+    first_index: &OnceLock<u64>,
+) -> Result<Manifest, BackupError> {
+    let known = Known::load(source, target, verify).await?;
+    let stream = source.copy(None, known.short_ids()).await?;
     let state = stream.start().clone();
+    first_index.get_or_init(|| state.log_index);
     let progress = Progress {
         bar: target.bar(state.pairs),
         read: AtomicU64::new(0),
@@ -121,7 +145,9 @@ async fn copy(source: &Source, target: &Target) -> Result<Manifest, BackupError>
         .try_collect()
         .await?;
     progress.bar.finish_and_clear();
-    Ok(Manifest::new(state, records))
+    let mut manifest = Manifest::new(state, records);
+    manifest.round = known.round;
+    Ok(manifest)
 }
 
 /// Counts the parts for the progress bar.
@@ -137,7 +163,7 @@ impl Progress {
     async fn store(
         &self,
         target: &Target,
-        known: &HashSet<String>,
+        known: &Known,
         part: Part,
     ) -> Result<PartRecord, BackupError> {
         let pairs = part.about.pairs;
@@ -168,6 +194,8 @@ mod tests {
             content: PartContent::State,
             sha256: name.to_owned(),
             bytes: 1,
+            stored_bytes: 1,
+            chunks: None,
         };
         let manifest = Manifest::new(BackupStart::default(), vec![part("a"), part("b")]);
         target.put(Directory::Parts, "a", vec![1]).await.unwrap();

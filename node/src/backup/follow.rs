@@ -2,17 +2,20 @@
 //! between two backups can be restored.
 
 use std::fmt::Display;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use client::ErrorCode;
 use client::api::backup::{FinishedBackup, PartContent};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::archive::{self, Archive, Segment};
 use super::create;
 use super::error::{BackupError, is_temporary};
 use super::failures::{Failures, Task};
-use super::manifest::Backups;
+use super::known::Verify;
+use super::manifest::{Backup, Backups};
 use super::source::Source;
 use super::target::Target;
 
@@ -43,7 +46,7 @@ pub async fn run(source: &Source, target: Target, failures: &Failures) -> Result
     let cluster_id = source.cluster_id().await?;
     let end = match known_end(&target, &cluster_id).await? {
         Some(end) => end,
-        None => back_up(source, &target).await?,
+        None => back_up(source, &target, &cluster_id).await?,
     };
     target.note(format_args!(
         "archiving the log of cluster {cluster_id} after entry {end}"
@@ -62,24 +65,65 @@ pub async fn run(source: &Source, target: Target, failures: &Failures) -> Result
     }
 }
 
-/// Makes a backup. Returns the log index of its last entry.
-async fn back_up(source: &Source, target: &Target) -> Result<u64, BackupError> {
-    let backup = create::run(source, target).await?;
+/// Makes a backup. Returns the log index after which the archive continues.
+async fn back_up(source: &Source, target: &Target, cluster_id: &str) -> Result<u64, BackupError> {
+    let (backup, end) = first_backup(source, target, cluster_id).await?;
     target.note(&backup);
-    Ok(backup.manifest.state.log_index)
+    Ok(end)
 }
 
-/// Returns the end of the archived log of a cluster, or else of its newest backup.
+/// Makes the backup with which an archive begins, and archives the log meanwhile, because a large
+/// backup takes longer than the nodes keep their logs. Also returns the end of the archive.
+pub async fn first_backup(
+    source: &Source,
+    target: &Target,
+    cluster_id: &str,
+) -> Result<(Backup, u64), BackupError> {
+    let (first_index, ended) = (OnceLock::new(), Notify::new());
+    let copy = async {
+        let made = create::run_from(source, target, Verify::Share, &first_index).await;
+        ended.notify_one();
+        made
+    };
+    let mut follower = Follower {
+        source,
+        target: target.clone(),
+        cluster_id: cluster_id.to_owned(),
+        end: 0,
+        reported_at: None,
+        failures: &Failures::default(),
+    };
+    let archive = async {
+        while tokio::time::timeout(INTERVAL, ended.notified())
+            .await
+            .is_err()
+        {
+            let Some(index) = first_index.get() else {
+                continue;
+            };
+            follower.end = follower.end.max(*index);
+            if let Err(error) = follower.archive().await {
+                target.warn(format_args!("{error}; trying again"));
+            }
+        }
+    };
+    let (made, ()) = tokio::join!(copy, archive);
+    let backup = made?;
+    let end = follower.end.max(backup.manifest.state.log_index);
+    Ok((backup, end))
+}
+
+/// Returns the end of the archived log of a cluster, or else of its newest backup. Returns none if
+/// a backup is needed.
 async fn known_end(target: &Target, cluster_id: &str) -> Result<Option<u64>, BackupError> {
     let archive = Archive::load(target).await?.of_cluster(cluster_id);
-    if let Some(end) = archive.segments.iter().map(|segment| segment.last).max() {
-        return Ok(Some(end));
-    }
-    let backups = Backups::load(target).await?.intact.into_iter();
-    let backups = backups.filter(|backup| !backup.manifest.is_empty());
-    let states = backups.map(|backup| backup.manifest.state);
-    let own = states.filter(|state| state.cluster_id == cluster_id);
-    Ok(own.map(|state| state.log_index).max())
+    let states = Backups::load(target).await?.of_cluster(cluster_id);
+    let newest = states.map(|state| state.log_index).max();
+    Ok(match archive.ranges().pop() {
+        // The backup with which the range begins may have been interrupted.
+        Some(range) => (newest >= Some(range.after)).then_some(range.last),
+        None => newest,
+    })
 }
 
 /// Returns true if the same step may succeed later, without the help of an operator.
@@ -123,7 +167,7 @@ impl Follower<'_> {
                      next backup cannot be restored. Making that backup now. To avoid gaps, \
                      archive the log without interruption, or raise --log-keep-bytes of the nodes"
                 ));
-                self.end = back_up(self.source, &self.target).await?;
+                self.end = back_up(self.source, &self.target, &self.cluster_id).await?;
             }
             result => result?,
         }
@@ -159,7 +203,7 @@ impl Follower<'_> {
     }
 
     async fn archive_from(&mut self, node: &Source) -> Result<(), BackupError> {
-        let mut stream = node.copy(Some(self.end)).await?;
+        let mut stream = node.copy(Some(self.end), Vec::new()).await?;
         let found = &stream.start().cluster_id;
         if *found != self.cluster_id {
             let message = format!(
@@ -206,7 +250,7 @@ mod tests {
         let url = format!("http://{}", listener.local_addr().unwrap());
         drop(listener);
         let client = Client::builder().url(url).token("a").build().unwrap();
-        let source = Source::Remote(Box::new(client));
+        let source = Source::Remote(Box::new(client), None);
         let dir = tempfile::tempdir().unwrap();
         let target = url::Url::from_file_path(dir.path()).unwrap();
         let failures = Failures::default();

@@ -6,20 +6,22 @@ use std::fmt::Display;
 use client::api::backup::PartContent;
 use futures::{Stream, StreamExt};
 use raft::restore::Restore;
-use service::files::{chunks_of_tables, needed_chunks};
+use service::backup::each_chunk;
+use service::files::{Chunk, chunks_of_tables};
 use sql::recreate::{NewTable, Recreation, Selection, recreate};
 use sql::{Catalog, Failure};
 use storage::chunks::ChunkStore;
 use storage::keys::{Kind, rows};
 use storage::parts::{Part, split};
 use tokio::task::block_in_place;
+use types::Feature;
 use types::command::APPLY_VERSION;
 use types::file::{ChunkName, FileId, hex};
 use types::ids::TableId;
 use types::value::DataType;
 
 use super::error::BackupError;
-use super::manifest::{Backup, Backups, Manifest, PartRecord};
+use super::manifest::{Backup, Backups, Manifest, PartRecord, Summary};
 use super::parts;
 use super::progress;
 use super::replay::{self, PointInTime};
@@ -35,13 +37,12 @@ pub async fn choose(
     id: Option<String>,
     at: Option<PointInTime>,
 ) -> Result<Backup, BackupError> {
-    let backup = match id {
-        Some(id) => Backup {
-            manifest: Manifest::load(target, &id).await?,
-            id,
-        },
-        None => newest(target, at).await?,
+    let id = match id {
+        Some(id) => id,
+        None => newest(target, at).await?.id,
     };
+    let manifest = Manifest::load(target, &id).await?;
+    let backup = Backup { id, manifest };
     if backup.manifest.is_empty() {
         let message = format!(
             "backup {} is empty: it is older than the cluster's first entry",
@@ -58,7 +59,7 @@ pub async fn choose(
     Ok(backup)
 }
 
-async fn newest(target: &Target, at: Option<PointInTime>) -> Result<Backup, BackupError> {
+async fn newest(target: &Target, at: Option<PointInTime>) -> Result<Summary, BackupError> {
     let backups = Backups::load(target).await?.all_intact();
     let mut backups = backups.map_err(|error| {
         BackupError::Failed(format!("{error}; choose another backup with --backup ID"))
@@ -66,14 +67,14 @@ async fn newest(target: &Target, at: Option<PointInTime>) -> Result<Backup, Back
     let url = target.url();
     let mut before = "";
     if let Some(at) = at {
-        backups.retain(|backup| backup.manifest.state.taken_at <= at.until());
+        backups.retain(|backup| backup.state.taken_at <= at.until());
         before = " from before that time";
     }
     let mut newest = backups.into_iter();
     let Some(chosen) = newest.next() else {
         return Err(BackupError::Failed(format!("{url} has no backup{before}")));
     };
-    let cluster = |backup: &Backup| backup.manifest.state.cluster_id.clone();
+    let cluster = |backup: &Summary| backup.state.cluster_id.clone();
     if let Some(other) = newest.find(|other| cluster(other) != cluster(&chosen)) {
         return Err(BackupError::Usage(format!(
             "{url} has backups of several clusters, such as {} of cluster {} and {} of cluster {}; \
@@ -102,6 +103,10 @@ pub async fn load(
         let (content, bytes) = part?;
         match content {
             PartContent::State => write(restore, &bytes)?,
+            // Earlier releases look for all chunks in one directory.
+            PartContent::File if manifest.state.apply_version >= Feature::FileUses.version() => {
+                block_in_place(|| put_settled(chunks, &bytes))?;
+            }
             PartContent::File => block_in_place(|| put_chunks(chunks, &bytes, |_name| true))?,
             PartContent::Log => {
                 let message = "the backup has a part that belongs to an archived log";
@@ -116,10 +121,8 @@ pub async fn load(
         Some(at) => replay::run(target, &state.cluster_id, at, restore, chunks).await?,
         None => state.log_index,
     };
-    let mut needed = block_in_place(|| needed_chunks(&*restore.state())).map_err(failed)?;
+    let mut needed = block_in_place(|| missing_chunks(restore, chunks))?;
     if at.is_some() {
-        // `check_files` reports the errors.
-        block_in_place(|| needed.retain(|(name, _)| !chunks.has(name).unwrap_or(false)));
         let missing = needed.iter().map(|(_, file)| *file).collect();
         let end = (state.cluster_id.as_str(), log_index);
         let lost = replay::forget_removed_files(target, end, missing, restore).await?;
@@ -292,6 +295,31 @@ pub fn put_chunks(
         }
     }
     Ok(())
+}
+
+/// Writes the chunks of a part, and spreads them over directories. Blocks on the disk.
+fn put_settled(chunks: &ChunkStore, part: &[u8]) -> Result<(), BackupError> {
+    for pair in split(part) {
+        let (_, chunk) = pair.map_err(failed)?;
+        let name = chunks.put(chunk).map_err(failed)?;
+        chunks.settle(&name).map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Returns the chunks that the restored files need and the disk lacks.
+fn missing_chunks(
+    restore: &Restore,
+    chunks: &ChunkStore,
+) -> Result<Vec<(ChunkName, FileId)>, BackupError> {
+    let (state, mut missing) = (restore.state(), Vec::new());
+    for chunk in each_chunk(&*state) {
+        let Chunk { name, file, .. } = chunk.map_err(failed)?;
+        if !chunks.has(&name).map_err(failed)? {
+            missing.push((name, file));
+        }
+    }
+    Ok(missing)
 }
 
 /// Refuses a backup that lacks a part of a file.

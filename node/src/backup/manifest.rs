@@ -19,12 +19,15 @@ pub struct Manifest {
     format: u32,
     /// The state that was copied.
     pub state: BackupStart,
+    /// One more than in the cluster's backup before it. It selects the parts to verify.
+    #[serde(default)]
+    pub round: u64,
     /// The parts, in order.
     pub parts: Vec<PartRecord>,
 }
 
 /// A part of a backup.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRecord {
     /// Kind of the part.
     pub content: PartContent,
@@ -33,6 +36,13 @@ pub struct PartRecord {
     pub sha256: String,
     /// Size of the part before compression.
     pub bytes: u64,
+    /// Size of its file when it was last written or verified. 0 in the backups of f516a101 and
+    /// earlier releases.
+    #[serde(default)]
+    pub stored_bytes: u64,
+    /// The [`part_id`](service::backup::part_id) of a part of files. Those releases lack it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunks: Option<String>,
 }
 
 /// A complete backup.
@@ -57,11 +67,24 @@ impl fmt::Display for Backup {
     }
 }
 
+/// A backup without the list of its parts, which takes about 30 MB for each TB.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    /// See [`Backup::id`].
+    pub id: String,
+    /// The state that was copied.
+    pub state: BackupStart,
+    /// See [`Manifest::bytes`].
+    pub bytes: u64,
+    /// See [`Manifest::is_empty`].
+    pub is_empty: bool,
+}
+
 /// The backups in a target.
 #[derive(Debug, Default)]
 pub struct Backups {
     /// The backups, the newest one first.
-    pub intact: Vec<Backup>,
+    pub intact: Vec<Summary>,
     /// One error for each manifest that cannot be used.
     pub damaged: Vec<BackupError>,
 }
@@ -78,6 +101,7 @@ impl Manifest {
         Manifest {
             format: FORMAT,
             state,
+            round: 0,
             parts,
         }
     }
@@ -137,13 +161,18 @@ impl Manifest {
 }
 
 impl Backups {
-    /// Loads all manifests of a target.
+    /// Reads all manifests of a target, one at a time.
     pub async fn load(target: &Target) -> Result<Backups, BackupError> {
         let mut backups = Backups::default();
         for stored in target.list(Directory::Backups).await? {
             let id = stored.name;
             match Manifest::load(target, &id).await {
-                Ok(manifest) => backups.intact.push(Backup { id, manifest }),
+                Ok(manifest) => backups.intact.push(Summary {
+                    id,
+                    bytes: manifest.bytes(),
+                    is_empty: manifest.is_empty(),
+                    state: manifest.state,
+                }),
                 // The backup was pruned after the manifests had been listed.
                 Err(BackupError::NotFound { .. }) => {}
                 Err(error @ BackupError::Failed(_)) => backups.damaged.push(error),
@@ -154,8 +183,15 @@ impl Backups {
         Ok(backups)
     }
 
+    /// Returns the states of the backups of a cluster that have data.
+    pub fn of_cluster(self, id: &str) -> impl Iterator<Item = BackupStart> {
+        let backups = self.intact.into_iter().filter(|backup| !backup.is_empty);
+        let states = backups.map(|backup| backup.state);
+        states.filter(move |state| state.cluster_id == id)
+    }
+
     /// Returns the backups, the newest one first, or an error if a manifest is damaged.
-    pub fn all_intact(self) -> Result<Vec<Backup>, BackupError> {
+    pub fn all_intact(self) -> Result<Vec<Summary>, BackupError> {
         match self.damaged.into_iter().next() {
             None => Ok(self.intact),
             Some(error) => Err(error),
@@ -173,6 +209,8 @@ mod tests {
             content: PartContent::State,
             sha256: sha256(b"part"),
             bytes: 4,
+            stored_bytes: 9,
+            chunks: None,
         };
         let manifest = Manifest::new(BackupStart::default(), vec![part.clone(), part]);
         assert_eq!(manifest.bytes(), 8);

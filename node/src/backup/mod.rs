@@ -6,6 +6,7 @@ pub mod create;
 pub mod error;
 pub mod failures;
 pub mod follow;
+pub mod known;
 pub mod load;
 pub mod manifest;
 pub mod parts;

@@ -1,51 +1,79 @@
 //! Stores and loads the parts of backups.
 
-use std::collections::HashSet;
-
 use client::Part;
+use client::api::backup::PartContent;
+use service::backup::part_id;
 use types::limits::BACKUP_PART_MAX_BYTES;
 
 use super::error::BackupError;
+use super::known::Known;
 use super::manifest::PartRecord;
 use super::target::{Directory, Target};
 
 /// Level of compression. Higher levels take much more time and save little space.
 const LEVEL: i32 = 3;
 
-/// Compresses and stores a part, unless its name is among the `known` ones and the stored copy is
-/// intact. Returns its record, and the number of bytes that were stored.
+/// Compresses and stores a part, unless the target has a copy that is trusted or found intact.
+/// Returns its record, and the number of bytes that were stored.
 pub async fn store(
     target: &Target,
-    known: &HashSet<String>,
+    known: &Known,
     part: Part,
 ) -> Result<(PartRecord, u64), BackupError> {
     let Part { about, bytes } = part;
+    let mut chunks = None;
+    if about.content == PartContent::File {
+        let (id, is_outline) = identify(&bytes)?;
+        if let Some(record) = known.files.get(&id) {
+            return Ok((record.clone(), 0));
+        }
+        if is_outline {
+            let message = "the node has left out files that the target lacks; use --verify-all";
+            return Err(BackupError::Failed(message.to_owned()));
+        }
+        chunks = Some(id);
+    }
     let of = target.clone();
     let (bytes, sha256) = blocking(move || {
         let hash = of.name_of(&bytes);
         (bytes, hash)
     })
     .await?;
-    let mut stored = 0;
-    let record = PartRecord {
+    let found = known.parts.get(&sha256);
+    let mut record = PartRecord {
         content: about.content,
         sha256,
         bytes: about.bytes,
+        stored_bytes: found.map_or(0, |found| found.stored_bytes),
+        chunks,
     };
-    let mut is_stored = known.contains(&record.sha256);
-    if is_stored && let Err(error) = load(target, &record).await {
-        target.warn(format_args!("{error}; storing it again"));
-        is_stored = false;
+    match found {
+        Some(found) if found.is_trusted => return Ok((record, 0)),
+        Some(_) => match load(target, &record).await {
+            Ok(_) => return Ok((record, 0)),
+            Err(error) => target.warn(format_args!("{error}; storing it again")),
+        },
+        None => {}
     }
-    if !is_stored {
-        let compressed = blocking(move || compress(&bytes)).await?;
-        let compressed = compressed.map_err(|error| BackupError::Failed(error.to_string()))?;
-        stored = compressed.len() as u64;
-        target
-            .put(Directory::Parts, &record.sha256, compressed)
-            .await?;
-    }
+    let compressed = blocking(move || compress(&bytes)).await?;
+    let compressed = compressed.map_err(|error| BackupError::Failed(error.to_string()))?;
+    let stored = target.size_of(&compressed);
+    record.stored_bytes = stored;
+    target
+        .put(Directory::Parts, &record.sha256, compressed)
+        .await?;
     Ok((record, stored))
+}
+
+/// Returns the id of a part of files, and true if it lacks the contents of its chunks.
+fn identify(part: &[u8]) -> Result<(String, bool), BackupError> {
+    let (mut names, mut is_outline) = (Vec::new(), false);
+    for pair in storage::parts::split(part) {
+        let (name, chunk) = pair.map_err(|error| BackupError::Failed(error.to_string()))?;
+        names.extend_from_slice(name);
+        is_outline |= chunk.is_empty();
+    }
+    Ok((part_id(&names), is_outline))
 }
 
 /// Loads a part and compares it with its record.

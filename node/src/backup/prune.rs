@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::archive::{Archive, Segment};
 use super::error::BackupError;
-use super::manifest::{Backup, Backups};
+use super::manifest::{Backups, Manifest, Summary};
 use super::running::{Running, Work};
 use super::target::{Directory, Stored, Target};
 
@@ -16,7 +16,7 @@ const FILES_IN_FLIGHT: usize = 8;
 
 /// The files of a target that the remaining backups do not need.
 pub struct Old {
-    pub backups: Vec<Backup>,
+    pub backups: Vec<Summary>,
     pub parts: Vec<Stored>,
     pub log: Vec<Segment>,
     archive: Archive,
@@ -62,13 +62,12 @@ impl Old {
         // Stop if a manifest is damaged. The parts of its backup are unknown and would be deleted.
         let backups = Backups::load(target).await?.all_intact()?;
         let (kept, backups) = split(backups, keep, cluster);
-        let needed: HashSet<&str> = kept
-            .iter()
-            .flat_map(|backup| &backup.manifest.parts)
-            .map(|part| part.sha256.as_str())
-            .collect();
         let mut parts = target.list(Directory::Parts).await?;
-        parts.retain(|part| !needed.contains(part.name.as_str()));
+        for backup in &kept {
+            let records = Manifest::load(target, &backup.id).await?.parts;
+            let needed: HashSet<&str> = records.iter().map(|part| part.sha256.as_str()).collect();
+            parts.retain(|part| !needed.contains(part.name.as_str()));
+        }
         let archive = Archive::load(target).await?;
         let mut log = old_segments(&archive, &kept);
         log.retain(|segment| cluster.is_none_or(|cluster| segment.cluster_id == cluster));
@@ -125,10 +124,10 @@ async fn delete_unused(target: &Target, running: &Running, name: &str) -> Result
 
 /// Returns the segments that no remaining backup needs, because even the oldest backup of the
 /// cluster contains the changes of all their entries.
-fn old_segments(archive: &Archive, kept: &[Backup]) -> Vec<Segment> {
+fn old_segments(archive: &Archive, kept: &[Summary]) -> Vec<Segment> {
     let mut oldest: HashMap<&str, u64> = HashMap::new();
-    for Backup { manifest, .. } in kept {
-        let (cluster, index) = (&manifest.state.cluster_id, manifest.state.log_index);
+    for Summary { state, .. } in kept {
+        let (cluster, index) = (&state.cluster_id, state.log_index);
         let oldest = oldest.entry(cluster).or_insert(index);
         *oldest = index.min(*oldest);
     }
@@ -141,10 +140,10 @@ fn old_segments(archive: &Archive, kept: &[Backup]) -> Vec<Segment> {
 
 /// Splits the backups into those to keep and those to delete. They must be sorted, the newest one
 /// first. If a cluster is given, keeps all backups of other clusters.
-fn split(backups: Vec<Backup>, keep: usize, of: Option<&str>) -> (Vec<Backup>, Vec<Backup>) {
+fn split(backups: Vec<Summary>, keep: usize, of: Option<&str>) -> (Vec<Summary>, Vec<Summary>) {
     let mut kept: BTreeMap<String, usize> = BTreeMap::new();
     backups.into_iter().partition(|backup| {
-        let cluster = &backup.manifest.state.cluster_id;
+        let cluster = &backup.state.cluster_id;
         if of.is_some_and(|of| of != cluster) {
             return true;
         }
@@ -158,7 +157,6 @@ fn split(backups: Vec<Backup>, keep: usize, of: Option<&str>) -> (Vec<Backup>, V
 mod tests {
     use client::api::backup::BackupStart;
 
-    use super::super::manifest::Manifest;
     use super::*;
 
     #[test]
@@ -168,13 +166,14 @@ mod tests {
                 cluster_id: id[..1].to_owned(),
                 ..BackupStart::default()
             };
-            Backup {
+            Summary {
                 id: id.to_owned(),
-                manifest: Manifest::new(state, Vec::new()),
+                state,
+                ..Summary::default()
             }
         };
         let backups = ["a4", "b3", "a3", "a2", "b1"].map(backup).to_vec();
-        let ids = |backups: Vec<Backup>| -> Vec<String> {
+        let ids = |backups: Vec<Summary>| -> Vec<String> {
             backups.into_iter().map(|backup| backup.id).collect()
         };
         let (kept, old) = split(backups.clone(), 2, None);

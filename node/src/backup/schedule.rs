@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::error::BackupError;
 use super::failures::{Failures, Task};
+use super::known::Verify;
 use super::manifest::Backups;
 use super::source::Source;
 use super::target::Target;
@@ -30,6 +31,8 @@ pub struct Schedule {
     pub keep: usize,
     /// True if the log is archived too.
     pub archives_log: bool,
+    /// Highest rate in MiB/s, 0 for no limit, or none for the default.
+    pub max_rate_mib: Option<u64>,
 }
 
 /// The scheduled backups of this node.
@@ -46,7 +49,7 @@ pub struct Scheduled {
 pub async fn run(schedule: &Schedule, service: BackupService, failures: &Failures) {
     let work = Work {
         schedule,
-        source: Source::Own(Box::new(service)),
+        source: Source::Own(Box::new(service), schedule.max_rate_mib),
         failures,
     };
     let (target, cluster, due) = loop {
@@ -59,7 +62,7 @@ pub async fn run(schedule: &Schedule, service: BackupService, failures: &Failure
     // The archived log continues a backup, so make the first backup now if there is none.
     let due = match due {
         Some(due) => due,
-        None => work.back_up(&target, &cluster).await,
+        None => work.back_up(&target, &cluster, schedule.archives_log).await,
     };
     tokio::join!(
         work.keep_backups(&target, &cluster, due),
@@ -81,10 +84,7 @@ impl Work<'_> {
         let target = target.with_key(self.schedule.key_file.as_deref())?;
         let target = target.of_node();
         let cluster = self.source.cluster_id().await?;
-        let backups = Backups::load(&target).await?.intact.into_iter();
-        let backups = backups.filter(|backup| !backup.manifest.is_empty());
-        let states = backups.map(|backup| backup.manifest.state);
-        let own = states.filter(|state| state.cluster_id == cluster);
+        let own = Backups::load(&target).await?.of_cluster(&cluster);
         let due = own.map(|state| state.taken_at).max().map(|taken_at| {
             let age = Utc::now().timestamp_micros().saturating_sub(taken_at);
             let age = Duration::from_micros(u64::try_from(age).unwrap_or(0));
@@ -96,16 +96,22 @@ impl Work<'_> {
     async fn keep_backups(&self, target: &Target, cluster: &str, mut due: Instant) {
         loop {
             tokio::time::sleep_until(due).await;
-            due = self.back_up(target, cluster).await;
+            due = self.back_up(target, cluster, false).await;
         }
     }
 
     /// Makes a backup and deletes old ones. Repeats it until it succeeds. Returns the time of the
     /// next one.
-    async fn back_up(&self, target: &Target, cluster: &str) -> Instant {
+    async fn back_up(&self, target: &Target, cluster: &str, begins_archive: bool) -> Instant {
         loop {
             let began = Instant::now();
-            match create::run(&self.source, target).await {
+            let made = if begins_archive {
+                let made = follow::first_backup(&self.source, target, cluster).await;
+                made.map(|(backup, _end)| backup)
+            } else {
+                create::run(&self.source, target, Verify::Share).await
+            };
+            match made {
                 Ok(backup) => {
                     target.note(&backup);
                     self.failures.clear(Task::Backup);

@@ -18,6 +18,9 @@ use super::error::BackupError;
 
 const MAGIC: &[u8; 8] = b"DUETSEAL";
 const ID_BYTES: usize = 8;
+const TAG_BYTES: usize = 16;
+/// Number of bytes that encryption adds to a file.
+pub const OVERHEAD_BYTES: usize = MAGIC.len() + ID_BYTES + NONCE_LEN + TAG_BYTES;
 /// Least number of bytes in a key file, without white space at its ends.
 const KEY_MIN_BYTES: usize = 32;
 

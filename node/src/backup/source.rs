@@ -3,45 +3,57 @@
 use client::api::ReceivedError;
 use client::api::backup::FinishedBackup;
 use client::{BackupStream, Client, Error};
-use service::backup::BackupService;
+use service::backup::{BackupRequest, BackupService};
 
-/// The cluster whose state or log is copied.
+/// The cluster whose state or log is copied, with the [`BackupRequest::max_rate_mib`].
 #[derive(Clone)]
 pub enum Source {
     /// A cluster that is reached over HTTP.
-    Remote(Box<Client>),
+    Remote(Box<Client>, Option<u64>),
     /// The cluster that the node of this process leads.
-    Own(Box<BackupService>),
+    Own(Box<BackupService>, Option<u64>),
 }
 
 impl Source {
     /// Returns the id of the cluster.
     pub async fn cluster_id(&self) -> Result<String, Error> {
         match self {
-            Source::Remote(client) => Ok(client.cluster_status().await?.body.cluster_id),
-            Source::Own(service) => Ok(service.cluster_id().to_owned()),
+            Source::Remote(client, _) => Ok(client.cluster_status().await?.body.cluster_id),
+            Source::Own(service, _) => Ok(service.cluster_id().to_owned()),
         }
     }
 
     /// Returns the known nodes, each as a source of its own.
     pub fn nodes(&self) -> Vec<Source> {
         match self {
-            Source::Remote(client) => {
+            Source::Remote(client, rate) => {
                 let nodes = 0..client.urls().len();
-                let pinned = nodes.map(|node| Source::Remote(Box::new(client.pinned_to(node))));
+                let pinned =
+                    nodes.map(|node| Source::Remote(Box::new(client.pinned_to(node)), *rate));
                 pinned.collect()
             }
-            Source::Own(_) => vec![self.clone()],
+            Source::Own(..) => vec![self.clone()],
         }
     }
 
-    /// Starts to copy the state, or the log after an entry.
-    pub async fn copy(&self, after: Option<u64>) -> Result<BackupStream, Error> {
-        match (self, after) {
-            (Source::Remote(client), None) => client.backup().await,
-            (Source::Remote(client), Some(after)) => client.log_after(after).await,
-            (Source::Own(service), after) => {
-                let stream = service.open_own(after).await.map_err(|e| received(&e))?;
+    /// Starts to copy the log after an entry, or else the state without the `known` parts of files.
+    pub async fn copy(
+        &self,
+        after: Option<u64>,
+        known: Vec<String>,
+    ) -> Result<BackupStream, Error> {
+        match self {
+            Source::Remote(client, rate) if after.is_none() => {
+                client.backup_changes(&known, *rate).await
+            }
+            Source::Remote(client, rate) => client.backup_with(after, *rate).await,
+            Source::Own(service, rate) => {
+                let request = BackupRequest {
+                    after,
+                    max_rate_mib: *rate,
+                    known_parts: known.into_iter().collect(),
+                };
+                let stream = service.open_own(request).await.map_err(|e| received(&e))?;
                 BackupStream::local(stream.body).await
             }
         }
@@ -50,8 +62,8 @@ impl Source {
     /// Records a finished backup or the end of the archived log, for the cluster's metrics.
     pub async fn record(&self, finished: &FinishedBackup) -> Result<(), Error> {
         match self {
-            Source::Remote(client) => client.record_backup(finished).await.map(drop),
-            Source::Own(service) => {
+            Source::Remote(client, _) => client.record_backup(finished).await.map(drop),
+            Source::Own(service, _) => {
                 let FinishedBackup {
                     log_index,
                     log,

@@ -33,7 +33,7 @@ use url::Url;
 
 use super::error::BackupError;
 use super::progress;
-use super::seal::{Seal, is_sealed};
+use super::seal::{OVERHEAD_BYTES, Seal, is_sealed};
 use crate::private;
 
 /// Timeout of a request to an S3-compatible store. A slow connection needs this for a large part.
@@ -77,6 +77,8 @@ pub struct Stored {
     pub name: String,
     /// Time of the last change.
     pub changed_at: DateTime<Utc>,
+    /// Size of the file.
+    pub bytes: u64,
 }
 
 impl Directory {
@@ -162,6 +164,11 @@ impl Target {
         }
     }
 
+    /// Returns the size of the file that has this content.
+    pub fn size_of(&self, content: &[u8]) -> u64 {
+        (content.len() + self.seal.as_ref().map_or(0, |_| OVERHEAD_BYTES)) as u64
+    }
+
     /// Returns the same target, for a node. Its messages go to the node's log.
     #[must_use]
     pub fn of_node(self) -> Target {
@@ -206,6 +213,7 @@ impl Target {
         let listed = self.store.list(Some(&prefix)).map_ok(|found| Stored {
             name: found.location.filename().unwrap_or_default().to_owned(),
             changed_at: found.last_modified,
+            bytes: found.size,
         });
         listed
             .try_collect()

@@ -76,9 +76,9 @@ impl ConnectionArgs {
         self.cacert.as_ref().map(read).transpose()
     }
 
-    /// Creates the client.
+    /// Creates the client. It waits for long work while that makes progress.
     pub fn client(&self) -> Result<Client, CliError> {
-        Ok(self.builder()?.build()?)
+        Ok(self.builder()?.build()?.patient())
     }
 
     /// Returns the settings of the client.

@@ -63,7 +63,7 @@ pub enum Command {
     /// Show the cluster and change its members
     Cluster(cluster::ClusterArgs),
     /// Back up the whole cluster to a directory or a bucket, and manage the backups
-    Backup(backup::BackupArgs),
+    Backup(Box<backup::BackupArgs>),
     /// Create a new cluster from a backup, or copy tables from a backup into a running cluster
     Restore(Box<backup::restore::RestoreArgs>),
     /// Measure a running cluster under load
@@ -108,7 +108,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Types(args) => row_types::run(args).await,
         Command::Bench(args) => bench::run(args).await,
         Command::Cluster(args) => cluster::run(args).await,
-        Command::Backup(args) => backup::run(args).await,
+        Command::Backup(args) => backup::run(*args).await,
         Command::Restore(args) => backup::restore::run(*args).await,
     };
     match result {

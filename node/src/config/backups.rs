@@ -43,6 +43,7 @@ pub fn given(args: &ServeArgs, file: &ServeArgs) -> Result<Option<Schedule>, Con
         interval: Duration::from_secs(seconds),
         keep: keep as usize,
         archives_log: archives_log.unwrap_or(false),
+        max_rate_mib: args.backup_max_rate_mib.or(file.backup_max_rate_mib),
     }))
 }
 

@@ -5,35 +5,40 @@ use std::net::SocketAddr;
 
 use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use futures::StreamExt;
 use service::backup::{BACKUP, BackupRequest, BackupStream};
 use tokio_stream::wrappers::ReceiverStream;
-use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result};
+use wire::backup::KnownParts;
 use wire::headers;
 
 use super::call::Incoming;
-use super::front::{Edge, Front};
+use super::front::{Content, Edge, Front};
 use super::routes::{Parameters, bad_url};
 
-/// Handles `GET /v1/api/cluster/backup`.
+/// Handles `GET /v1/api/cluster/backup` and `POST /v1/api/cluster/backup/changes`.
 pub async fn backup(
     State(front): State<Front>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     query: Parameters,
+    method: Method,
     headers: HeaderMap,
+    body: Body,
 ) -> Response {
     let incoming = Incoming {
         operation: BACKUP,
         headers,
         peer,
     };
-    let opened = front.open_stream(&incoming, |edge, call, slot| async move {
-        let request = BackupRequest {
-            after: after(query)?,
-        };
+    let content = Content::Stream(body);
+    let opened = front.open_stream_of(&incoming, None, content, |edge, call, slot| async move {
+        let mut request = request(query)?;
+        if method == Method::POST {
+            let KnownParts { known_parts } = call.json()?;
+            request.known_parts.extend(known_parts);
+        }
         let stream = edge.dispatcher.open(*call, request).await?;
         // Free the slot of the request. Backups have their own limit.
         drop(slot);
@@ -42,17 +47,22 @@ pub async fn backup(
     opened.await
 }
 
-/// Returns the parameter `after`.
-fn after(query: Parameters) -> Result<Option<LogIndex>> {
-    let mut after = None;
+/// Reads the query parameters.
+fn request(query: Parameters) -> Result<BackupRequest> {
+    let mut request = BackupRequest::default();
     for (name, value) in query.map_err(|rejection| bad_url(&rejection))?.0 {
-        let index = value.parse().ok().filter(|_| name == "after");
-        after = Some(index.ok_or_else(|| {
-            let message = format!("invalid query parameter {name}={value}; use after=INDEX");
-            Error::new(ErrorCode::InvalidInput, message)
-        })?);
+        match (name.as_str(), value.parse::<u64>()) {
+            ("after", Ok(index)) => request.after = Some(index),
+            ("max_rate_mib", Ok(rate)) => request.max_rate_mib = Some(rate),
+            _ => {
+                let message = format!(
+                    "invalid query parameter {name}={value}; use after=INDEX or max_rate_mib=N"
+                );
+                return Err(Error::new(ErrorCode::InvalidInput, message));
+            }
+        }
     }
-    Ok(after)
+    Ok(request)
 }
 
 /// Returns the response. Its body ends early when the node stops.

@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use service::call::{Call, Reply, new_request};
+use service::deadline::Deadline;
 use service::handler::Handler;
 use service::operation::{ErrorShape, Operation};
 use service::session::ClientSession;
@@ -60,11 +61,15 @@ impl Incoming {
     /// Returns the time at which the client stops waiting, or INVALID_INPUT if the header is not a
     /// number.
     pub fn deadline(&self) -> Result<Instant> {
+        Ok(Instant::now() + self.timeout()?)
+    }
+
+    fn timeout(&self) -> Result<Duration> {
         let timeout_ms = self.number(headers::TIMEOUT_MS)?;
         let timeout_ms = timeout_ms
             .unwrap_or(DEADLINE_DEFAULT_MS)
             .min(DEADLINE_MAX_MS);
-        Ok(Instant::now() + Duration::from_millis(timeout_ms))
+        Ok(Duration::from_millis(timeout_ms))
     }
 
     /// Returns the boundary between the parts of the body if this is a form, and `None` if it is
@@ -115,6 +120,10 @@ impl Incoming {
                 format!("must have 1 to {most} bytes"),
             ));
         }
+        let deadline = match self.number(headers::EXTEND_MS)? {
+            Some(ms) => Deadline::extensible(deadline, self.timeout()?, ms),
+            None => deadline.into(),
+        };
         Ok(Call {
             operation: self.operation,
             caller: None,

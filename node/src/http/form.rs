@@ -60,7 +60,7 @@ pub async fn receive(
         ..
     } = incoming.call(Bytes::new(), incoming.deadline()?)?;
     let until = match timeout_given {
-        true => deadline,
+        true => deadline.at(),
         false => Instant::now() + Duration::from_millis(FILE_UPLOAD_MAX_MS),
     };
     let receive = read(incoming, boundary, body, slot, dispatcher);
@@ -72,7 +72,7 @@ pub async fn receive(
         body: body.into(),
         upload,
         deadline: match timeout_given {
-            true => deadline,
+            true => deadline.at(),
             // The time for the statement begins after the upload.
             false => incoming.deadline()?,
         },

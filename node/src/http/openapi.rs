@@ -20,6 +20,7 @@ use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, LicenseBuilder, ObjectBuilder, OpenApi,
     OpenApiBuilder, Paths, Ref, Required, ResponseBuilder, Type,
 };
+use wire::backup::KnownParts;
 use wire::cluster::{HealthResponse, ReadyResponse};
 use wire::error::{AuthErrorBody, TopicErrorBody};
 use wire::headers::{self, Consistency};
@@ -168,8 +169,18 @@ impl Routes {
                 after,
                 number(),
             ));
+            let rate = "Highest rate in MiB/s, or 0 for no limit. Default: 64.";
+            let rate = parameter(ParameterIn::Query, "max_rate_mib", rate, number());
+            let (mut described, mut method) = (described.parameter(rate), HttpMethod::Get);
+            if matches!(route.method, Method::Post) {
+                let body = RequestBodyBuilder::new()
+                    .content("application/json", self.content(schemas::<KnownParts>()))
+                    .required(Some(Required::True));
+                (described, method) =
+                    (described.request_body(Some(body.build())), HttpMethod::Post);
+            }
             self.paths
-                .add_path_operation(route.path, vec![HttpMethod::Get], described);
+                .add_path_operation(route.path, vec![method], described);
         }
     }
 
@@ -352,6 +363,8 @@ fn parameters(operation: &Operation, route: &Route) -> Vec<Parameter> {
     );
     let milliseconds = number().maximum(Some(limits::DEADLINE_MAX_MS));
     parameters.push(header(headers::TIMEOUT_MS, &timeout, milliseconds));
+    let extension = "Milliseconds by which the progress of long work can extend the deadline.";
+    parameters.push(header(headers::EXTEND_MS, extension, number()));
     if route.reads {
         let values = [Consistency::Linearizable, Consistency::Local].map(Consistency::as_str);
         let values = string().enum_values(Some(values));

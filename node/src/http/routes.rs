@@ -46,6 +46,11 @@ pub fn router(front: Front, origins: Origins) -> Router {
     let socket = get(super::socket::upgrade).layer(axum::Extension(origins.clone()));
     routes = routes.route(paths::SOCKET, socket);
     routes = route(routes, paths::CLUSTER_BACKUP, get(super::backup::backup));
+    routes = route(
+        routes,
+        paths::CLUSTER_BACKUP_CHANGES,
+        post(super::backup::backup),
+    );
     for path in [paths::FILE.to_owned(), format!("/api{}", paths::FILE)] {
         routes = routes.route(&path, get(super::files::download));
     }

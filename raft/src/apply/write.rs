@@ -2,7 +2,7 @@
 
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, meta, rows};
-use storage::{Batch, Direction, KeyRange, Read};
+use storage::{Batch, Direction, KeyRange, Read, file_uses};
 use topics::changes::Recorder;
 use types::Feature;
 use types::command::{Change, Publish, Write};
@@ -135,6 +135,9 @@ fn apply_change(
     match after {
         Some(value) => batch.put(change.key.to_vec(), value),
         None => batch.delete(change.key.to_vec()),
+    }
+    if let (Some(Kind::Row), Some(row)) = (Kind::of(&change.key), &change.after) {
+        file_uses::add(batch, at.version, &change.key, row)?;
     }
     match &change.event {
         Some(event) => topics::append::append(batch, at, event, change.after.as_deref(), appended),

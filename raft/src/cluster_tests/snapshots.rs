@@ -93,6 +93,7 @@ fn stalled_transfer(
         vote: Some(VoteRecord::from(&vote)),
         manifest: snapshot.manifest().encode().into(),
         files_there: 0,
+        present: Vec::new(),
     });
     let chunk = |file: usize| {
         SnapshotPart::Chunk(SnapshotChunk {
@@ -153,9 +154,10 @@ async fn an_interrupted_transfer_continues_with_the_files_that_are_missing() {
         () = until("the file exists", file_begun) => drop(cancel),
     }
     let store = &second.raft.replica().store;
-    let received = || store.snapshots().files_received(snapshot.manifest());
-    until("files were received", || received() > 0).await;
-    assert_eq!(received(), cut);
+    let snapshots = store.snapshots();
+    until("the transfer has ended", || snapshots.progress().is_none()).await;
+    let present = snapshots.files_present(snapshot.manifest()).unwrap();
+    assert_eq!(present.iter().position(|present| !present), Some(cut));
 
     // The next transfer sends the other files.
     let meta = snapshot.meta().unwrap();
@@ -175,9 +177,12 @@ async fn an_interrupted_transfer_continues_with_the_files_that_are_missing() {
         option,
     );
     in_time(sent).await.unwrap();
-    assert_eq!(
-        received(),
-        0,
-        "the installed snapshot is no longer a partial one"
-    );
+
+    // The node has ignored the snapshot, whose entries it had. Later entries remove the files.
+    in_time(async {
+        while second.dir.path().join("snapshots/new-incoming").exists() {
+            first.set("key", "value").await.unwrap();
+        }
+    })
+    .await;
 }

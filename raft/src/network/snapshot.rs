@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -11,19 +12,22 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::peers::Peer;
-use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_MAX_MS, SNAPSHOT_STALL_MAX_MS};
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_STALL_MAX_MS};
 use crate::rpc::messages::{
     SnapshotChunk, SnapshotHead, SnapshotOffer, SnapshotOfferResponse, SnapshotPart,
-    SnapshotRequest, SnapshotResponse, VoteRecord,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, VoteRecord,
 };
 use crate::rpc::path;
-use crate::snapshot::{KeptSnapshot, Snapshot, SnapshotDir, SnapshotError};
+use crate::snapshot::{
+    KeptSnapshot, Snapshot, SnapshotDir, SnapshotError, SnapshotProgress, WeakSnapshot,
+};
 use crate::type_config::Vote;
 
 /// Maximum number of chunks that wait for the connection.
 const CHUNK_QUEUE_MAX: usize = 2;
-/// Timeout of the request that asks which files the follower already has.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
+const STALL_MAX: Duration = Duration::from_millis(SNAPSHOT_STALL_MAX_MS);
+/// Timeout of the request for the follower's progress.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a snapshot was not sent.
 #[derive(Debug)]
@@ -41,36 +45,47 @@ impl From<Status> for SendError {
 }
 
 /// Sends a snapshot, and waits until the follower has installed or refused it. Returns the
-/// follower's vote, which is later than `vote` if it has refused. Files from an interrupted
-/// transfer are not sent again.
+/// follower's vote, which is later than `vote` if it has refused. Files that the follower has
+/// are not sent.
 pub(super) async fn send(
     peer: &Peer,
     vote: Vote,
     snapshot: Snapshot,
     bytes_per_second: u64,
 ) -> Result<Vote, SendError> {
-    // This is dropped after all other clones. Another snapshot may have replaced this one by then.
-    let _kept = KeptSnapshot::new(&snapshot.snapshot);
+    // Another snapshot may have replaced this one by the time that it is dropped.
+    let kept = KeptSnapshot::new(&snapshot.snapshot);
     let dir = snapshot.snapshot;
+    let manifest = Bytes::from(dir.manifest().encode());
     let offer = SnapshotOffer {
-        manifest: dir.manifest().encode().into(),
+        manifest: manifest.clone(),
     };
-    let received: SnapshotOfferResponse = peer
-        .unary(path::SNAPSHOT_OFFER, offer, OFFER_TIMEOUT)
-        .await?;
+    let offered = peer.unary(path::SNAPSHOT_OFFER, offer, Duration::MAX);
+    let has: SnapshotOfferResponse = tokio::select! {
+        answer = offered => answer?,
+        status = stalled(STALL_MAX, || progress_of(peer)) => return Err(status.into()),
+    };
     tracing::info!(
         to = peer.node_id(),
         bytes = dir.manifest().total_bytes(),
-        files_received = received.files,
         meta = %snapshot.meta,
         "sending a snapshot"
     );
-    let (chunks, queue) = mpsc::channel(CHUNK_QUEUE_MAX);
-    let reading = {
-        let dir = dir.clone();
-        // This thread ends when the receiver of the chunks is dropped.
-        tokio::task::spawn_blocking(move || read(&dir, vote, received.files, &chunks))
+    let head = SnapshotHead {
+        vote: Some(VoteRecord::from(&vote)),
+        manifest,
+        files_there: has.files,
+        present: has.present,
     };
+    let (chunks, queue) = mpsc::channel(CHUNK_QUEUE_MAX);
+    let sent = dir.downgrade();
+    // This thread ends when the receiver of the chunks is dropped. Only it keeps the snapshot, so a
+    // follower that installs slowly takes no space on this node's disk.
+    let reading = tokio::task::spawn_blocking(move || {
+        // Removing the snapshot must not delay the end of the stream.
+        let (_kept, dir) = (kept, dir);
+        read(&dir, &head, &chunks)
+    });
     match transmit(peer, ReceiverStream::new(queue), bytes_per_second).await {
         Ok(answer) => {
             let vote = answer.vote.map(Vote::from);
@@ -82,16 +97,18 @@ pub(super) async fn send(
             // here.
             let unread = reading.is_finished() && !matches!(reading.await, Ok(Ok(())));
             if unread || status.code() == Code::DataLoss {
-                verify(dir).await?;
+                verify(sent).await?;
             }
             Err(status.into())
         }
     }
 }
 
-/// Reads the whole snapshot, and returns [`SendError::Local`] if it is damaged on this node.
-async fn verify(dir: SnapshotDir) -> Result<(), SendError> {
-    let verifying = tokio::task::spawn_blocking(move || dir.verify_again());
+/// Reads the whole snapshot if it still exists, and returns [`SendError::Local`] if it is damaged
+/// on this node.
+async fn verify(sent: WeakSnapshot) -> Result<(), SendError> {
+    let verify = move || sent.upgrade().map_or(Ok(()), |dir| dir.verify_again());
+    let verifying = tokio::task::spawn_blocking(verify);
     match verifying.await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(SendError::Local(error)),
@@ -99,8 +116,9 @@ async fn verify(dir: SnapshotDir) -> Result<(), SendError> {
     }
 }
 
-/// Sends `parts` at a limited rate. Gives up if no part is sent for [`SNAPSHOT_STALL_MAX_MS`], or
-/// if the follower does not answer within [`SNAPSHOT_INSTALL_MAX_MS`] after the last one.
+/// Sends `parts` at a limited rate, and gives up if the transfer stalls. After the last part it
+/// waits for as long as the connection answers pings, because another transfer could not speed up
+/// the installation.
 async fn transmit(
     peer: &Peer,
     parts: impl Stream<Item = SnapshotRequest> + Send + 'static,
@@ -125,22 +143,41 @@ async fn transmit(
         })
         .chain(end)
         .take_until(dropped);
-    let mut call = std::pin::pin!(peer.client_streaming(path::SNAPSHOT, parts));
-    loop {
-        let before = sent.load(Ordering::Relaxed);
-        let timeout_ms = match before {
-            ALL_SENT => SNAPSHOT_INSTALL_MAX_MS,
-            _ => SNAPSHOT_STALL_MAX_MS,
-        };
-        match tokio::time::timeout(Duration::from_millis(timeout_ms), &mut call).await {
-            Ok(answer) => return answer,
-            Err(_) if sent.load(Ordering::Relaxed) != before => {}
-            Err(_) => {
-                let what = format!("the snapshot transfer has stalled for {timeout_ms} ms");
-                return Err(Status::deadline_exceeded(what));
-            }
+    let progress = || async {
+        match sent.load(Ordering::Relaxed) {
+            ALL_SENT => std::future::pending().await,
+            parts => (parts, progress_of(peer).await),
         }
+    };
+    tokio::select! {
+        answer = peer.client_streaming(path::SNAPSHOT, parts) => answer,
+        status = stalled(STALL_MAX, progress) => Err(status),
     }
+}
+
+/// Returns an error once `progress` has not changed for `period`. It begins with its default.
+async fn stalled<P, F>(period: Duration, progress: impl Fn() -> F) -> Status
+where
+    P: Default + PartialEq,
+    F: Future<Output = P>,
+{
+    let mut before = P::default();
+    loop {
+        tokio::time::sleep(period).await;
+        let now = progress().await;
+        if now == before {
+            let what = format!("the snapshot transfer has stalled for {period:?}");
+            return Status::deadline_exceeded(what);
+        }
+        before = now;
+    }
+}
+
+/// Asks the follower for its progress. None if it does not answer, or has an older build.
+async fn progress_of(peer: &Peer) -> Option<SnapshotProgress> {
+    let asked = peer.unary(path::STATUS, StatusRequest::default(), STATUS_TIMEOUT);
+    let status: StatusResponse = asked.await.ok()?;
+    status.snapshot_transfer
 }
 
 /// Delays the parts so that they are sent at a limited rate.
@@ -178,25 +215,19 @@ impl Pace {
     }
 }
 
-/// Reads the snapshot, and sends its head and its chunks to the channel. Skips the first
-/// `files_there` files. Returns early if the receiver is gone.
+/// Sends the head to the channel, and then the chunks of the files that it does not skip. Returns
+/// early if the receiver is gone.
 fn read(
     dir: &SnapshotDir,
-    vote: Vote,
-    files_there: u32,
+    head: &SnapshotHead,
     chunks: &mpsc::Sender<SnapshotRequest>,
 ) -> Result<(), SnapshotError> {
-    let head = SnapshotHead {
-        vote: Some(VoteRecord::from(&vote)),
-        manifest: dir.manifest().encode().into(),
-        files_there,
-    };
     let send = |part| chunks.blocking_send(SnapshotRequest { part: Some(part) });
-    if send(SnapshotPart::Head(head)).is_err() {
+    if send(SnapshotPart::Head(head.clone())).is_err() {
         return Ok(());
     }
     for (file, record) in (0_u32..).zip(&dir.manifest().files) {
-        if file < files_there {
+        if head.skips(file as usize) {
             continue;
         }
         let mut offset = 0;
@@ -221,6 +252,15 @@ fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_transfer_stalls_only_when_its_progress_ends() {
+        let asked = AtomicU64::new(0);
+        let progress = || async { (asked.fetch_add(1, Ordering::Relaxed) + 1).min(20) };
+        let status = stalled(Duration::ZERO, progress).await;
+        assert_eq!(status.code(), Code::DeadlineExceeded);
+        assert_eq!(asked.into_inner(), 21);
+    }
 
     #[test]
     fn parts_are_sent_at_a_limited_rate_even_after_a_pause() {

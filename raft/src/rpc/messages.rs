@@ -277,6 +277,9 @@ pub struct StatusResponse {
     /// Index of the last entry that was purged from the node's log. 0 from older builds.
     #[prost(uint64, tag = "33")]
     pub purged_index: u64,
+    /// The snapshot that the node is receiving, if any. None from older builds.
+    #[prost(message, optional, tag = "34")]
+    pub snapshot_transfer: Option<crate::snapshot::SnapshotProgress>,
 }
 
 impl From<&StatusResponse> for Disk {
@@ -412,7 +415,7 @@ pub struct MemberRecord {
     pub member: Option<Member>,
 }
 
-/// Asks how much of a snapshot the follower has from an interrupted transfer.
+/// Asks which files of a snapshot the follower already has.
 #[derive(Clone, PartialEq, Message)]
 pub struct SnapshotOffer {
     /// The encoded [`crate::snapshot::Manifest`].
@@ -421,11 +424,14 @@ pub struct SnapshotOffer {
 }
 
 /// The response to [`SnapshotOffer`].
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Eq, Message)]
 pub struct SnapshotOfferResponse {
     /// Number of the manifest's first files that are complete and have the right checksums.
     #[prost(uint32, tag = "1")]
     pub files: u32,
+    /// For each file of the manifest, true if the follower has it. Empty from older builds.
+    #[prost(bool, repeated, tag = "2")]
+    pub present: Vec<bool>,
 }
 
 /// One message of a snapshot transfer. The head comes first, then all chunks in order.
@@ -459,6 +465,16 @@ pub struct SnapshotHead {
     /// Number of the manifest's first files that are not sent, because the follower has them.
     #[prost(uint32, tag = "3")]
     pub files_there: u32,
+    /// For each file of the manifest, true if it is not sent. Empty if either build is older.
+    #[prost(bool, repeated, tag = "4")]
+    pub present: Vec<bool>,
+}
+
+impl SnapshotHead {
+    /// Returns true if the file with this index in the manifest is not sent.
+    pub fn skips(&self, file: usize) -> bool {
+        file < self.files_there as usize || self.present.get(file) == Some(&true)
+    }
 }
 
 /// Bytes of one file of a snapshot.

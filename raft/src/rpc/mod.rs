@@ -59,7 +59,7 @@ pub mod path {
     pub const VOTE: &str = "/duet.raft.v1.Raft/Vote";
     /// The leader asks a voter to take over.
     pub const TRANSFER: &str = "/duet.raft.v1.Raft/Transfer";
-    /// Asks a follower how much of a snapshot it already has from an interrupted transfer.
+    /// Asks a follower which files of a snapshot it already has.
     pub const SNAPSHOT_OFFER: &str = "/duet.raft.v1.Raft/SnapshotOffer";
     /// A stream of the chunks of a snapshot. The response comes when the snapshot is installed.
     pub const SNAPSHOT: &str = "/duet.raft.v1.Raft/Snapshot";

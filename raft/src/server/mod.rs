@@ -205,7 +205,7 @@ impl RpcService {
         request: Request<messages::SnapshotOffer>,
     ) -> Result<messages::SnapshotOfferResponse, Status> {
         let replica = self.for_member(request.metadata())?;
-        snapshot::answer_offer(&replica.store, request.get_ref())
+        snapshot::answer_offer(Arc::clone(&replica.store), request.into_inner()).await
     }
 
     async fn call(self, request: http::Request<Body>) -> http::Response<Body> {
@@ -268,8 +268,7 @@ impl RpcService {
             let service = self.clone();
             async move {
                 let replica = service.for_member(request.metadata())?;
-                let store = Arc::clone(&replica.store);
-                let answer = snapshot::serve(&replica.core, store, request.into_inner()).await;
+                let answer = snapshot::serve(replica, request.into_inner()).await;
                 answer.map(Response::new)
             }
         });

@@ -6,36 +6,44 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
-use crate::consensus::Core;
 use crate::limits::SNAPSHOT_STALL_MAX_MS;
+use crate::replica::Replica;
 use crate::rpc::messages::{
     SnapshotChunk, SnapshotOffer, SnapshotOfferResponse, SnapshotPart, SnapshotRequest,
     SnapshotResponse, VoteRecord,
 };
-use crate::snapshot::{Manifest, Snapshot, SnapshotDir, SnapshotError, SnapshotReceiver};
+use crate::snapshot::{Attempt, Manifest, Snapshot, SnapshotDir, SnapshotError, SnapshotReceiver};
 use crate::state_machine::StateStore;
 use crate::type_config::Vote;
 
 /// Maximum number of chunks in the queue of the writer.
 const CHUNK_QUEUE_MAX: usize = 4;
 
-/// Responds with the number of the snapshot's files that this node already has from an interrupted
-/// transfer.
-pub(super) fn answer_offer(
-    store: &StateStore,
-    offer: &SnapshotOffer,
+/// Responds with the files of the snapshot that this node already has. After a restart it has to
+/// read them first, and its status shows the progress.
+pub(super) async fn answer_offer(
+    store: Arc<StateStore>,
+    offer: SnapshotOffer,
 ) -> Result<SnapshotOfferResponse, Status> {
-    let manifest = Manifest::decode(&offer.manifest).map_err(status)?;
-    let files = store.snapshots().files_received(&manifest);
+    let find = move || {
+        store
+            .snapshots()
+            .files_present(&Manifest::decode(&offer.manifest)?)
+    };
+    let present = tokio::task::spawn_blocking(find)
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?
+        .map_err(status)?;
+    let files = present.iter().take_while(|present| **present).count();
     Ok(SnapshotOfferResponse {
         files: u32::try_from(files).unwrap_or(u32::MAX),
+        present,
     })
 }
 
 /// Writes the chunks as they arrive, and installs the snapshot once it is complete.
 pub(super) async fn serve(
-    core: &Core,
-    store: Arc<StateStore>,
+    replica: &Replica,
     mut incoming: Streaming<SnapshotRequest>,
 ) -> Result<SnapshotResponse, Status> {
     let first = next(&mut incoming).await?;
@@ -46,22 +54,32 @@ pub(super) async fn serve(
     };
     let vote = head.vote.map(Vote::from);
     let vote = vote.ok_or_else(|| Status::invalid_argument("the snapshot has no vote"))?;
+    // The snapshot of a former leader must not displace the files of the current one.
+    if let Some(own) = replica.log.vote()
+        && own.leader_id.term > vote.leader_id.term
+    {
+        let vote = Some(VoteRecord::from(&own));
+        return Ok(SnapshotResponse { vote });
+    }
     let manifest = Manifest::decode(&head.manifest).map_err(status)?;
 
     let (chunks, queue) = mpsc::channel(CHUNK_QUEUE_MAX);
-    let (files_received, writer) = (head.files_there as usize, Arc::clone(&store));
-    let writing =
-        tokio::task::spawn_blocking(move || write(&writer, manifest, files_received, queue));
+    let present: Vec<bool> = (0..manifest.files.len())
+        .map(|file| head.skips(file))
+        .collect();
+    let store = Arc::clone(&replica.store);
+    let writing = tokio::task::spawn_blocking(move || write(&store, manifest, &present, queue));
     let forwarded = forward(&mut incoming, chunks).await;
     let written = writing
         .await
         .map_err(|error| Status::internal(error.to_string()))?;
     // Return the error of the stream first: an interrupted snapshot is incomplete, but not damaged.
     forwarded?;
-    let snapshot = written.map_err(status)?;
+    let (snapshot, _shown_in_status) = written.map_err(status)?;
     let meta = snapshot.meta().map_err(status)?;
     tracing::info!(%meta, "received a snapshot");
-    let response = core
+    let response = replica
+        .core
         .install_full_snapshot(vote, Snapshot { meta, snapshot })
         .await
         .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
@@ -110,19 +128,20 @@ async fn forward(
 fn write(
     store: &StateStore,
     manifest: Manifest,
-    files_received: usize,
+    present: &[bool],
     mut queue: mpsc::Receiver<Step>,
-) -> Result<SnapshotDir, SnapshotError> {
+) -> Result<(SnapshotDir, Arc<Attempt>), SnapshotError> {
     let bytes = manifest.total_bytes();
-    let mut receiver = SnapshotReceiver::resume(store.snapshots(), manifest, files_received)?;
-    let directory = receiver.path().display();
-    tracing::info!(bytes, files_received, %directory, "receiving a snapshot");
+    let mut receiver = SnapshotReceiver::new(store.snapshots(), manifest, present)?;
+    let bytes_present = store.snapshots().progress().map(|progress| progress.bytes);
+    let (directory, attempt) = (receiver.path().display(), receiver.attempt());
+    tracing::info!(bytes, bytes_present, %directory, "receiving a snapshot");
     while let Some(step) = queue.blocking_recv() {
         match step {
             Step::Chunk(chunk) => {
                 receiver.write_chunk(chunk.file as usize, chunk.offset, &chunk.bytes)?;
             }
-            Step::Finish => return receiver.finish(),
+            Step::Finish => return Ok((receiver.finish()?, attempt)),
         }
     }
     Err(SnapshotError::Interrupted)
@@ -137,6 +156,8 @@ fn status(error: SnapshotError) -> Status {
         SnapshotError::Io { .. } | SnapshotError::Storage(_) => {
             Status::unavailable(error.to_string())
         }
-        SnapshotError::Interrupted => Status::aborted(error.to_string()),
+        SnapshotError::Changed(_) | SnapshotError::Interrupted => {
+            Status::aborted(error.to_string())
+        }
     }
 }

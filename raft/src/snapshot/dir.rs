@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -117,6 +117,11 @@ impl SnapshotDir {
             .sum()
     }
 
+    /// Returns a handle that does not keep the directory.
+    pub(crate) fn downgrade(&self) -> WeakSnapshot {
+        WeakSnapshot(Arc::downgrade(&self.inner))
+    }
+
     /// Returns true if the directory will be deleted when its last handle is dropped.
     pub(crate) fn is_retired(&self) -> bool {
         self.inner.retired.load(Ordering::Acquire)
@@ -137,6 +142,15 @@ impl Drop for Inner {
         if let Err(error) = remove_dir(&self.path) {
             tracing::warn!(%error, "old snapshot not removed");
         }
+    }
+}
+
+/// A snapshot that may have been removed.
+pub(crate) struct WeakSnapshot(Weak<Inner>);
+
+impl WeakSnapshot {
+    pub(crate) fn upgrade(&self) -> Option<SnapshotDir> {
+        self.0.upgrade().map(|inner| SnapshotDir { inner })
     }
 }
 

@@ -7,10 +7,11 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use prost::Message;
+use xxhash_rust::xxh64::Xxh64;
 
 use super::{Result, SnapshotError};
 use crate::codec::{LogIdRecord, StoredMembershipRecord};
-use crate::limits::SNAPSHOT_CHUNK_BYTES;
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_REHASH_BYTES};
 use crate::type_config::{LogId, SnapshotMeta};
 
 /// Name of the manifest in a snapshot's directory.
@@ -46,29 +47,116 @@ pub struct FileRecord {
     /// CRC-32 of the content.
     #[prost(uint32, tag = "3")]
     pub crc32: u32,
+    /// XXH64 of the content, which identifies the file across snapshots and nodes. None if an older
+    /// build has described the file.
+    #[prost(fixed64, optional, tag = "4")]
+    pub xxh64: Option<u64>,
+}
+
+impl FileRecord {
+    /// Returns true if `found` has the size and all the checksums of this record.
+    pub(super) fn accepts(&self, found: &FileRecord) -> bool {
+        (self.size, self.crc32) == (found.size, found.crc32)
+            && (self.xxh64.is_none() || self.xxh64 == found.xxh64)
+    }
+
+    /// Syncs a file, and reads it as [`FileRecord::read`] does.
+    pub(super) fn read_synced(
+        dir: &Path,
+        name: &str,
+        step: impl Fn() -> Result<()>,
+    ) -> Result<FileRecord> {
+        let path = dir.join(name);
+        let synced = File::open(&path).and_then(|file| file.sync_all());
+        synced.map_err(|error| SnapshotError::io("sync", &path, error))?;
+        FileRecord::read(dir, name, step)
+    }
+
+    /// Computes the record of a file. Calls `step` after each chunk, and stops if it fails.
+    fn read(dir: &Path, name: &str, step: impl Fn() -> Result<()>) -> Result<FileRecord> {
+        let path = dir.join(name);
+        let failed = |error| SnapshotError::io("read", &path, error);
+        let mut file = File::open(&path).map_err(failed)?;
+        let mut checksums = Checksums::new();
+        let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
+        loop {
+            match file.read(&mut chunk).map_err(failed)? {
+                0 => return Ok(checksums.finish(name)),
+                read => checksums.update(&chunk[..read]),
+            }
+            step()?;
+        }
+    }
+}
+
+/// Computes a [`FileRecord`] from the bytes of a file.
+pub(super) struct Checksums {
+    size: u64,
+    crc32: crc32fast::Hasher,
+    xxh64: Xxh64,
+}
+
+impl Checksums {
+    pub(super) fn new() -> Checksums {
+        Checksums {
+            size: 0,
+            crc32: crc32fast::Hasher::new(),
+            xxh64: Xxh64::new(0),
+        }
+    }
+
+    /// Number of bytes so far.
+    pub(super) fn size(&self) -> u64 {
+        self.size
+    }
+
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.size += bytes.len() as u64;
+        self.crc32.update(bytes);
+        self.xxh64.update(bytes);
+    }
+
+    pub(super) fn finish(self, name: &str) -> FileRecord {
+        FileRecord {
+            name: name.to_owned(),
+            size: self.size,
+            crc32: self.crc32.finalize(),
+            xxh64: Some(self.xxh64.digest()),
+        }
+    }
 }
 
 impl Manifest {
     /// Creates the manifest of the files in `dir`. If a file is hard-linked to one in `previous`, a
-    /// snapshot of the same state, its checksum is taken from there: table files never change.
+    /// snapshot of the same state, its record is taken from there: table files never change.
+    /// Calls `step` for each chunk that it reads.
     pub(super) fn describe(
         dir: &Path,
         meta: &SnapshotMeta,
         previous: Option<(&Path, &Manifest)>,
+        step: impl Fn() -> Result<()>,
     ) -> Result<Manifest> {
-        let known = |name: &str, size: u64| -> Option<u32> {
-            let (previous_dir, manifest) = previous?;
-            let record = manifest.files.iter().find(|file| file.name == name)?;
+        let known = |name: &String, size: u64| -> Option<FileRecord> {
+            let (previous_dir, Manifest { files, .. }) = previous?;
+            let record = &files[files.binary_search_by(|file| file.name.cmp(name)).ok()?];
             let same = record.size == size && same_file(&previous_dir.join(name), &dir.join(name));
-            same.then_some(record.crc32)
+            same.then(|| record.clone())
         };
-        let mut files = Vec::new();
+        let (mut files, mut rehashed_bytes) = (Vec::new(), 0);
         for (name, size) in files_of(dir)? {
-            let crc32 = match known(&name, size) {
-                Some(crc32) => crc32,
-                None => checksum_synced(&dir.join(&name))?,
-            };
-            files.push(FileRecord { name, size, crc32 });
+            let read = || FileRecord::read_synced(dir, &name, &step);
+            files.push(match known(&name, size) {
+                Some(old) if old.xxh64.is_none() && rehashed_bytes < SNAPSHOT_REHASH_BYTES => {
+                    rehashed_bytes += size;
+                    // Keep the old CRC, so that damage since then is still found.
+                    FileRecord {
+                        crc32: old.crc32,
+                        ..read()?
+                    }
+                }
+                Some(record) => record,
+                None => read()?,
+            });
         }
         Ok(Manifest {
             format: FORMAT,
@@ -95,7 +183,10 @@ impl Manifest {
 
     /// Total size of all files, in bytes.
     pub fn total_bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.size).sum()
+        self.files
+            .iter()
+            .map(|file| file.size)
+            .fold(0, u64::saturating_add)
     }
 
     /// Encodes the manifest, for the disk and for other nodes.
@@ -174,7 +265,7 @@ impl Manifest {
                 let what = format!("{} {found}; expected {} bytes", path.display(), file.size);
                 return Err(SnapshotError::Damaged(what));
             }
-            if checksum(&path)? != file.crc32 {
+            if !file.accepts(&FileRecord::read(dir, &file.name, || Ok(()))?) {
                 // Snapshots and states share table files by hard links.
                 let what = format!(
                     "{} was changed. If the state directory has a file of this name, that file is \
@@ -213,26 +304,6 @@ fn files_of(dir: &Path) -> Result<BTreeMap<String, u64>> {
         }
     }
     Ok(files)
-}
-
-/// Syncs a file, and returns its checksum.
-fn checksum_synced(path: &Path) -> Result<u32> {
-    let synced = File::open(path).and_then(|file| file.sync_all());
-    synced.map_err(|error| SnapshotError::io("sync", path, error))?;
-    checksum(path)
-}
-
-fn checksum(path: &Path) -> Result<u32> {
-    let failed = |error| SnapshotError::io("read", path, error);
-    let mut file = File::open(path).map_err(failed)?;
-    let mut hasher = crc32fast::Hasher::new();
-    let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
-    loop {
-        match file.read(&mut chunk).map_err(failed)? {
-            0 => return Ok(hasher.finalize()),
-            read => hasher.update(&chunk[..read]),
-        }
-    }
 }
 
 /// Returns true if both paths are hard links to the same file.

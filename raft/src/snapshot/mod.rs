@@ -2,31 +2,35 @@
 //!
 //! - [`manifest`] lists the files with their checksums.
 //! - [`dir`] reads a finished snapshot.
-//! - [`receiver`] writes a snapshot that arrives from another node. [`partial`] keeps its files if
-//!   the transfer is interrupted.
+//! - [`receiver`] writes a snapshot that arrives from another node. [`incoming`] keeps its files
+//!   until it is installed, and [`progress`] tracks the attempts.
 //! - [`store`] holds the current snapshot, builds new ones and removes old ones.
 //!
 //! ```text
 //! <data>/snapshots/<number>/          a finished snapshot; the highest number is the current one
 //! <data>/snapshots/<number>/SNAPSHOT  its manifest
 //! <data>/snapshots/new-<number>/      an unfinished snapshot; removed when the node starts
+//! <data>/snapshots/new-incoming/      received files; kept when the node starts
 //! ```
 //! A directory gets its final name once all of its files are durable, so a directory with a final
 //! name is complete. Its files are still checked against the manifest when they are read.
 
 pub mod dir;
+mod incoming;
 pub mod manifest;
-mod partial;
+mod progress;
 pub mod receiver;
 pub mod store;
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-pub(crate) use self::dir::KeptSnapshot;
+pub(crate) use self::dir::{KeptSnapshot, WeakSnapshot};
 pub use self::dir::{Snapshot, SnapshotDir};
 pub use self::manifest::{FileRecord, Manifest};
+pub(crate) use self::progress::Attempt;
+pub use self::progress::SnapshotProgress;
 pub use self::receiver::SnapshotReceiver;
 pub use self::store::SnapshotStore;
 
@@ -49,6 +53,9 @@ pub enum SnapshotError {
     /// The files do not match the manifest, or the manifest is invalid.
     #[error("snapshot is damaged: {0}")]
     Damaged(String),
+    /// A received file was changed on this node. The next attempt checks it again.
+    #[error("{} was changed or removed after it was received", .0.display())]
+    Changed(PathBuf),
     /// The transfer ended early. Complete files are kept for the next attempt.
     #[error("the transfer of the snapshot was interrupted")]
     Interrupted,
@@ -81,6 +88,13 @@ pub(crate) fn make_dir(dir: &Path) -> Result<()> {
         Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
         _ => sync_dir(Path::new(".")),
     }
+}
+
+/// Creates a hard link in the directory `to` for a file in the directory `from`.
+fn link(from: &Path, to: &Path, name: &str) -> Result<()> {
+    let path = to.join(name);
+    fs::hard_link(from.join(name), &path)
+        .map_err(|error| SnapshotError::io("linking", &path, error))
 }
 
 /// Removes a directory and its content, if it exists.

@@ -1,91 +1,72 @@
 //! Receives a snapshot from another node.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::manifest::Manifest;
-use super::partial::{Partial, PartialSlot, remove};
-use super::{Result, SnapshotDir, SnapshotError, SnapshotStore, sync_dir};
+use super::incoming::Incoming;
+use super::manifest::{Checksums, Manifest};
+use super::progress::Attempt;
+use super::{Result, SnapshotDir, SnapshotError, SnapshotStore};
 use crate::limits::SNAPSHOT_SYNC_BYTES;
 
-/// Writes the files of a snapshot as they arrive: in the order of the manifest, each from start to
-/// end. If the receiver is dropped before the end, the complete files are kept for the next
-/// receiver of the same snapshot.
-#[derive(Debug)]
+/// Writes and verifies the files of a snapshot as they arrive: in the order of the manifest, each
+/// from start to end. Complete files are kept for later receivers, which interrupt this one.
 pub struct SnapshotReceiver {
-    path: PathBuf,
+    incoming: Arc<Incoming>,
+    attempt: Arc<Attempt>,
     manifest: Manifest,
-    /// Index in the manifest of the current or next file.
-    file: usize,
+    /// The directory of the finished snapshot.
+    target: PathBuf,
+    /// Indexes in the manifest of the incomplete files. The last one is the current file.
+    missing: Vec<usize>,
     open: Option<OpenFile>,
-    finished: bool,
-    partial: PartialSlot,
 }
 
 /// The file that is being written.
-#[derive(Debug)]
 struct OpenFile {
     file: File,
-    path: PathBuf,
-    /// Bytes written so far.
-    written: u64,
     /// Bytes that are durable.
     synced: u64,
-    hasher: crc32fast::Hasher,
+    written: Checksums,
 }
 
 impl SnapshotReceiver {
-    /// Starts to receive a snapshot. Blocks on the disk.
-    pub fn new(snapshots: &SnapshotStore, manifest: Manifest) -> Result<SnapshotReceiver> {
-        SnapshotReceiver::resume(snapshots, manifest, 0)
-    }
-
-    /// Resumes an interrupted transfer. The first `files_received` files are here already. Blocks
-    /// on the disk.
+    /// Starts to receive the files that are not marked in `present`, which is empty or a result of
+    /// [`SnapshotStore::files_present`]. Blocks on the disk.
     ///
     /// # Errors
-    /// [`SnapshotError::Interrupted`] if these files no longer exist.
-    pub fn resume(
+    /// [`SnapshotError::Interrupted`] if the marked files no longer exist.
+    pub fn new(
         snapshots: &SnapshotStore,
         manifest: Manifest,
-        files_received: usize,
+        present: &[bool],
     ) -> Result<SnapshotReceiver> {
-        let partial = snapshots.partial().clone();
-        let mut receiver = SnapshotReceiver {
-            path: snapshots.new_dir(),
+        let incoming = Arc::clone(snapshots.incoming());
+        let attempt = Arc::new(incoming.attempts.begin(manifest.total_bytes()));
+        incoming.prepare(&attempt, &manifest, present, snapshots.current().as_ref())?;
+        let files = (0..manifest.files.len()).rev();
+        Ok(SnapshotReceiver {
+            incoming,
+            attempt,
             manifest,
-            file: 0,
+            target: snapshots.new_dir(),
+            missing: files
+                .filter(|file| present.get(*file) != Some(&true))
+                .collect(),
             open: None,
-            finished: false,
-            partial,
-        };
-        match receiver.partial.take() {
-            Some(left) if files_received > 0 && left.manifest == receiver.manifest => {
-                (receiver.path, receiver.file) = (left.path, left.files);
-            }
-            other => {
-                if let Some(unwanted) = other {
-                    remove(&unwanted.path);
-                }
-                let path = &receiver.path;
-                fs::create_dir(path).map_err(|error| SnapshotError::io("creation", path, error))?;
-            }
-        }
-        if receiver.file != files_received {
-            return Err(SnapshotError::Interrupted);
-        }
-        Ok(receiver)
+        })
     }
 
-    /// The directory that the snapshot is written to.
+    /// The directory that the files are written to.
     pub fn path(&self) -> &Path {
-        &self.path
+        &self.incoming.path
     }
 
-    /// The manifest of the snapshot.
-    pub fn manifest(&self) -> &Manifest {
-        &self.manifest
+    /// Returns a handle that keeps the transfer in the node's status.
+    pub(crate) fn attempt(&self) -> Arc<Attempt> {
+        Arc::clone(&self.attempt)
     }
 
     /// Writes the next bytes of a file. `file` is an index into [`Manifest::files`]. Empty files
@@ -93,140 +74,116 @@ impl SnapshotReceiver {
     ///
     /// # Errors
     /// [`SnapshotError::Damaged`] if the bytes are out of order or beyond the end of the file, or
-    /// if the checksum of a complete file is wrong.
+    /// if they complete a file with a wrong checksum.
     pub fn write_chunk(&mut self, file: usize, offset: u64, bytes: &[u8]) -> Result<()> {
-        while self.file < file {
-            self.complete_file()?;
+        self.complete_before(file)?;
+        if self.missing.last() != Some(&file) {
+            return Err(SnapshotError::Damaged(format!(
+                "file {file} arrived out of order"
+            )));
         }
-        let Some(record) = self.manifest.files.get(file).filter(|_| file == self.file) else {
-            let what = format!("file {file} arrived out of order, after file {}", self.file);
-            return Err(SnapshotError::Damaged(what));
-        };
-        let size = record.size;
-        let open = self.open_file()?;
-        if offset != open.written || size - open.written < bytes.len() as u64 {
+        let (path, size) = (self.path_of(file), self.manifest.files[file].size);
+        let mut open = self.take_open(&path)?;
+        let written = open.written.size();
+        if offset != written || size - written < bytes.len() as u64 {
             let what = format!(
-                "{} bytes arrived for offset {offset} of {}, which has {} of {size} bytes",
+                "{} bytes arrived for offset {offset} of {}, which has {written} of {size} bytes",
                 bytes.len(),
-                open.path.display(),
-                open.written
+                path.display(),
             );
             return Err(SnapshotError::Damaged(what));
         }
+        self.attempt.step(bytes.len() as u64)?;
         open.file
             .write_all(bytes)
-            .map_err(|error| SnapshotError::io("write", &open.path, error))?;
-        open.hasher.update(bytes);
-        open.written += bytes.len() as u64;
-        if open.written - open.synced >= SNAPSHOT_SYNC_BYTES {
-            open.synced = open.written;
+            .map_err(|error| SnapshotError::io("write", &path, error))?;
+        open.written.update(bytes);
+        if open.written.size() == size {
+            return self.complete(file, open);
+        }
+        if open.written.size() - open.synced >= SNAPSHOT_SYNC_BYTES {
+            open.synced = open.written.size();
             open.file
                 .sync_data()
-                .map_err(|error| SnapshotError::io("sync", &open.path, error))?;
+                .map_err(|error| SnapshotError::io("sync", &path, error))?;
+        }
+        self.open = Some(open);
+        Ok(())
+    }
+
+    /// Completes the snapshot after all files were sent, and makes it durable. Reads none of them.
+    /// Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`SnapshotError::Damaged`] or [`SnapshotError::Changed`] with the name of a file that has to
+    /// be sent again.
+    pub fn finish(mut self) -> Result<SnapshotDir> {
+        self.complete_before(self.manifest.files.len())?;
+        self.attempt.begin_install()?;
+        let manifest = std::mem::take(&mut self.manifest);
+        self.incoming
+            .assemble(&self.attempt, manifest, &self.target)
+    }
+
+    fn path_of(&self, file: usize) -> PathBuf {
+        self.path().join(&self.manifest.files[file].name)
+    }
+
+    /// Takes the current file. Creates it if necessary.
+    fn take_open(&mut self, path: &Path) -> Result<OpenFile> {
+        if let Some(open) = self.open.take() {
+            return Ok(open);
+        }
+        let _locked = self.incoming.lock(&self.attempt)?;
+        let file =
+            File::create_new(path).map_err(|error| SnapshotError::io("creation", path, error))?;
+        Ok(OpenFile {
+            file,
+            synced: 0,
+            written: Checksums::new(),
+        })
+    }
+
+    /// Completes the missing files before the index `end`. This succeeds only for empty files.
+    fn complete_before(&mut self, end: usize) -> Result<()> {
+        while let Some(file) = self.missing.last().copied().filter(|file| *file < end) {
+            let open = self.take_open(&self.path_of(file))?;
+            self.complete(file, open)?;
         }
         Ok(())
     }
 
-    /// Completes the snapshot after all files were sent, and makes it durable. Reads all files
-    /// again and compares them with the manifest: files of an earlier attempt may be old, and
-    /// nothing else checks a whole state before it is served. Blocks on the disk.
-    ///
-    /// # Errors
-    /// [`SnapshotError::Damaged`] with the name of the file. All files have to be sent again.
-    pub fn finish(mut self) -> Result<SnapshotDir> {
-        while self.file < self.manifest.files.len() {
-            self.complete_file()?;
-        }
-        if let Err(error) = self.manifest.verify(&self.path) {
-            // Keep no files for the next attempt.
-            self.file = 0;
-            return Err(error);
-        }
-        self.manifest.write(&self.path)?;
-        sync_dir(&self.path)?;
-        self.finished = true;
-        if let Some(left) = self.partial.take() {
-            // Another attempt was interrupted during this one.
-            remove(&left.path);
-        }
-        let dir = SnapshotDir::of(&self.path, std::mem::take(&mut self.manifest), true);
-        // Remove the directory when it is dropped, unless it is installed before.
-        dir.retire();
-        Ok(dir)
-    }
-
-    /// Returns the current file. Creates it if necessary.
-    fn open_file(&mut self) -> Result<&mut OpenFile> {
-        if self.open.is_none() {
-            let path = self.path.join(&self.manifest.files[self.file].name);
-            let file = File::create_new(&path)
-                .map_err(|error| SnapshotError::io("creation", &path, error))?;
-            self.open = Some(OpenFile {
-                file,
-                path,
-                written: 0,
-                synced: 0,
-                hasher: Default::default(),
-            });
-        }
-        self.open
-            .as_mut()
-            .ok_or_else(|| SnapshotError::Damaged("no file is open".into()))
-    }
-
     /// Checks and syncs the current file, and moves on to the next one.
-    fn complete_file(&mut self) -> Result<()> {
-        if self.file >= self.manifest.files.len() {
-            return Err(SnapshotError::Damaged(format!(
-                "it has no file {}",
-                self.file
-            )));
-        }
-        self.open_file()?;
-        let Some(OpenFile {
-            file,
-            path,
-            written,
-            hasher,
-            ..
-        }) = self.open.take()
-        else {
-            return Ok(());
-        };
-        let record = &self.manifest.files[self.file];
-        if written != record.size || hasher.finalize() != record.crc32 {
+    fn complete(&mut self, file: usize, open: OpenFile) -> Result<()> {
+        let (path, wanted) = (self.path_of(file), &self.manifest.files[file]);
+        let found = open.written.finish(&wanted.name);
+        if !wanted.accepts(&found) {
             let what = format!(
-                "{} arrived with {written} of {} bytes, or with a wrong checksum",
+                "{} arrived with {} of {} bytes, or with a wrong checksum",
                 path.display(),
-                record.size
+                found.size,
+                wanted.size
             );
             return Err(SnapshotError::Damaged(what));
         }
-        file.sync_all()
+        open.file
+            .sync_all()
             .map_err(|error| SnapshotError::io("sync", &path, error))?;
-        self.file += 1;
+        self.incoming.lock(&self.attempt)?.add(&path, found);
+        self.missing.pop();
         Ok(())
     }
 }
 
 impl Drop for SnapshotReceiver {
+    /// Removes the incomplete file, which may have filled the disk.
     fn drop(&mut self) {
-        if self.finished {
-            return;
+        if let Some(file) = self.missing.last()
+            && self.attempt.step(0).is_ok()
+            && let Ok(_locked) = self.incoming.lock(&self.attempt)
+        {
+            // The file may not exist. After another error, the next attempt removes it.
+            drop(fs::remove_file(self.path_of(*file)));
         }
-        let path = std::mem::take(&mut self.path);
-        let begun = self.manifest.files.get(self.file);
-        let removed = begun.is_none_or(|file| match fs::remove_file(path.join(&file.name)) {
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-            Ok(()) => true,
-        });
-        if self.file == 0 || !removed {
-            return remove(&path);
-        }
-        self.partial.put(Partial {
-            path,
-            manifest: std::mem::take(&mut self.manifest),
-            files: self.file,
-        });
     }
 }

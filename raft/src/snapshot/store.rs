@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use storage::Engine;
 use types::planted::{self, CrashPoint};
 
+use super::incoming::Incoming;
 use super::manifest::Manifest;
-use super::partial::PartialSlot;
+use super::progress::SnapshotProgress;
 use super::{Result, Snapshot, SnapshotDir, SnapshotError, make_dir, remove_dir, sync_dir};
 use crate::applied::AppliedState;
 use crate::engines::OpenEngine;
@@ -17,22 +18,24 @@ use crate::type_config::SnapshotMeta;
 
 /// Prefix of the names of unfinished directories.
 const UNFINISHED: &str = "new-";
+/// The directory of received files. Its prefix makes older builds remove it.
+const INCOMING: &str = "new-incoming";
 
 /// The directory that holds all snapshots.
 #[derive(Debug)]
 pub struct SnapshotStore {
     dir: PathBuf,
     next_number: AtomicU64,
+    build_steps: AtomicU64,
     current: Mutex<Option<SnapshotDir>>,
-    /// The complete files of a snapshot whose transfer was interrupted.
-    partial: PartialSlot,
+    incoming: Arc<Incoming>,
     /// Held while a snapshot is built or installed.
     exclusive: Mutex<()>,
 }
 
 impl SnapshotStore {
     /// Opens the directory, or creates it. Keeps the newest finished snapshot as the current one,
-    /// and removes all others.
+    /// and the files of an interrupted transfer. Removes all others.
     pub fn open(dir: &Path) -> Result<SnapshotStore> {
         let failed = |operation, error| SnapshotError::io(operation, dir, error);
         make_dir(dir)?;
@@ -42,6 +45,7 @@ impl SnapshotStore {
             let name = entry.file_name();
             match name.to_str().and_then(|name| name.parse::<u64>().ok()) {
                 Some(number) => finished.push(number),
+                None if name == INCOMING => {}
                 None if name.to_string_lossy().starts_with(UNFINISHED) => others.push(entry.path()),
                 None => {
                     tracing::warn!(path = %entry.path().display(), "ignoring unknown file");
@@ -60,8 +64,9 @@ impl SnapshotStore {
         Ok(SnapshotStore {
             dir: dir.to_owned(),
             next_number: AtomicU64::new(newest.map_or(1, |number| number + 1)),
+            build_steps: AtomicU64::new(0),
             current: Mutex::new(current),
-            partial: PartialSlot::default(),
+            incoming: Arc::new(Incoming::open(dir.join(INCOMING))),
             exclusive: Mutex::new(()),
         })
     }
@@ -97,12 +102,20 @@ impl SnapshotStore {
         let previous = previous
             .as_ref()
             .map(|snapshot| (snapshot.path(), snapshot.manifest()));
-        let manifest = Manifest::describe(&path, &meta, previous)?;
+        let manifest = Manifest::describe(&path, &meta, previous, || {
+            self.build_steps.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        })?;
         planted::crash_at(CrashPoint::MidBuild);
         manifest.write(&path)?;
         sync_dir(&path)?;
         let snapshot = self.publish(&path, manifest)?;
         Ok(Snapshot { meta, snapshot })
+    }
+
+    /// Number of chunks that this process has read to build snapshots.
+    pub(crate) fn build_steps(&self) -> u64 {
+        self.build_steps.load(Ordering::Relaxed)
     }
 
     /// Gives a complete, durable directory its final name, and makes it the current snapshot.
@@ -134,18 +147,36 @@ impl SnapshotStore {
             let what = format!("{} was not received by this node", path.display());
             return Err(SnapshotError::Damaged(what));
         }
-        self.publish(path, snapshot.manifest().clone()).map(drop)
+        self.publish(path, snapshot.manifest().clone())?;
+        self.discard_leftovers();
+        Ok(())
     }
 
-    /// Number of the manifest's first files that this node already has from an interrupted
+    /// Returns for each file of the manifest whether this node has it, from an earlier transfer or
+    /// in its current snapshot. Reads those that this process has not checked yet, and interrupts a
+    /// running transfer. Blocks on the disk.
+    pub fn files_present(&self, manifest: &Manifest) -> Result<Vec<bool>> {
+        self.incoming.find(manifest, self.current().as_ref())
+    }
+
+    /// The progress of the snapshot that this node is receiving, if any.
+    pub fn progress(&self) -> Option<SnapshotProgress> {
+        self.incoming.attempts.latest().progress
+    }
+
+    /// Returns a number if files of a transfer are left and none is running. It changes with each
     /// transfer.
-    pub fn files_received(&self, manifest: &Manifest) -> usize {
-        self.partial.files_of(manifest)
+    pub(crate) fn leftovers(&self) -> Option<u64> {
+        self.incoming.leftovers()
     }
 
-    /// The slot in which receivers keep the complete files of an interrupted transfer.
-    pub(super) fn partial(&self) -> &PartialSlot {
-        &self.partial
+    /// Removes the files that transfers have left, unless one is running. Blocks on the disk.
+    pub(crate) fn discard_leftovers(&self) {
+        self.incoming.discard();
+    }
+
+    pub(super) fn incoming(&self) -> &Arc<Incoming> {
+        &self.incoming
     }
 
     /// Waits until no snapshot is being built or installed, and prevents both while the guard is

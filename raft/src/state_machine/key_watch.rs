@@ -28,7 +28,8 @@ pub struct KeyWatch {
 impl KeyWatches {
     /// Watches keys of the kinds `LastChange`, `Table`, `User` and `UserSettings`. The prefix of
     /// the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind, and
-    /// [`steps::last_cancel`] for the cancelled messages of a group.
+    /// [`steps::last_cancel`] for the cancelled messages of a group. The prefix of `File` stands
+    /// for the removal of any file.
     pub fn watch(&self, keys: Vec<Vec<u8>>) -> KeyWatch {
         let changed = Arc::new(Notify::new());
         let mut watches = self.lock();
@@ -74,6 +75,7 @@ impl KeyWatches {
                     wake(&Kind::UserSettings.prefix());
                 }
                 Some(Kind::LastDrop) => wake(&Kind::LastDrop.prefix()),
+                Some(Kind::File) if !matches!(op, Op::Put { .. }) => wake(&Kind::File.prefix()),
                 Some(Kind::Cancel) => wake(steps::last_cancel_of(key)),
                 Some(Kind::Grant) => has_grants = true,
                 _ => {}

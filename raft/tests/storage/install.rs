@@ -1,5 +1,5 @@
-//! Tests of installing snapshots: crashes at every step, interrupted transfers, and the check that
-//! the log still reaches the state.
+//! Tests of installing snapshots: crashes at every step, and the check that the log still reaches
+//! the state.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::support::{Disk, Node, apply, dump_of, flip_byte, names_in, rows, store, transfer};
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper};
 use raft::OpenEngine;
-use raft::snapshot::{Snapshot, SnapshotError, SnapshotReceiver};
+use raft::snapshot::Snapshot;
 use raft::state_machine::{StateMachine, StateStore};
 use raft::type_config::{TypeConfig, Vote};
 
@@ -280,69 +280,6 @@ async fn a_state_may_be_ahead_of_its_log_only_right_after_an_installation() {
         .unwrap_err()
         .to_string();
     assert!(error.contains("log lost its end"), "{error}");
-}
-
-#[tokio::test]
-async fn an_interrupted_transfer_resumes_with_the_first_incomplete_file() {
-    let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut state = crate::support::state_machine(&Disk::Rocks, here.path());
-    apply(&mut state, rows(0..50)).await.unwrap();
-    let snapshot = build(&mut state).await.snapshot;
-    let manifest = snapshot.manifest();
-    // The transfer is interrupted in a file in the middle that is not empty.
-    let cut = (2..manifest.files.len() - 1).find(|file| manifest.files[*file].size > 1);
-    let cut = cut.unwrap();
-    let other = crate::support::state_machine(&Disk::Rocks, there.path());
-    let other_store = store(&other);
-    let snapshots = other_store.snapshots();
-    let contents = |file| snapshot.read_chunk(file, 0, usize::MAX).unwrap();
-    let resume = |files| SnapshotReceiver::resume(snapshots, manifest.clone(), files);
-
-    let mut receiver = resume(0).unwrap();
-    for file in 0..cut {
-        receiver.write_chunk(file, 0, &contents(file)).unwrap();
-    }
-    let part = contents(cut);
-    receiver
-        .write_chunk(cut, 0, &part[..part.len() / 2])
-        .unwrap();
-    drop(receiver);
-    assert_eq!(snapshots.files_received(manifest), cut);
-
-    // A file with wrong contents is discarded, and the files before it are kept.
-    let mut receiver = resume(cut).unwrap();
-    let mut changed = part.to_vec();
-    changed[0] ^= 1;
-    receiver.write_chunk(cut, 0, &changed).unwrap();
-    receiver
-        .write_chunk(cut + 1, 0, &contents(cut + 1))
-        .unwrap_err();
-    drop(receiver);
-    assert_eq!(snapshots.files_received(manifest), cut);
-    assert!(matches!(resume(cut + 1), Err(SnapshotError::Interrupted)));
-
-    let mut receiver = resume(cut).unwrap();
-    assert_eq!(
-        snapshots.files_received(manifest),
-        0,
-        "a receiver is using the files"
-    );
-    for file in cut..manifest.files.len() {
-        receiver.write_chunk(file, 0, &contents(file)).unwrap();
-    }
-    receiver.finish().unwrap().verify_again().unwrap();
-
-    // Files of an interrupted transfer are not used for another snapshot.
-    let mut receiver = resume(0).unwrap();
-    receiver.write_chunk(0, 0, &contents(0)).unwrap();
-    receiver.write_chunk(1, 0, &contents(1)).unwrap();
-    drop(receiver);
-    apply(&mut state, rows(50..60)).await.unwrap();
-    let newer = build(&mut state).await.snapshot;
-    assert_eq!(snapshots.files_received(newer.manifest()), 0);
-    drop(transfer(&newer, snapshots, 1000).finish().unwrap());
-    assert_eq!(snapshots.files_received(manifest), 0);
-    assert_eq!(names_in(&there.path().join("snapshots")), [""; 0]);
 }
 
 #[tokio::test]

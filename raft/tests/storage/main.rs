@@ -12,3 +12,4 @@ mod state_machine;
 mod suite;
 mod support;
 mod surgery;
+mod transfers;

@@ -271,10 +271,11 @@ pub fn flip_byte(path: &Path, at: u64) {
 /// Copies a snapshot into another store in chunks, as a transfer between nodes does.
 pub fn transfer(from: &SnapshotDir, to: &SnapshotStore, chunk: usize) -> SnapshotReceiver {
     let manifest = Manifest::decode(&from.manifest().encode()).unwrap();
-    let mut receiver = SnapshotReceiver::new(to, manifest).unwrap();
+    let present = to.files_present(&manifest).unwrap();
+    let mut receiver = SnapshotReceiver::new(to, manifest, &present).unwrap();
     for (file, record) in from.manifest().files.iter().enumerate() {
         let mut offset = 0;
-        while offset < record.size {
+        while !present[file] && offset < record.size {
             let bytes = from.read_chunk(file, offset, chunk).unwrap();
             receiver.write_chunk(file, offset, &bytes).unwrap();
             offset += bytes.len() as u64;

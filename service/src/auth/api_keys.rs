@@ -166,7 +166,10 @@ impl AuthService {
     /// Returns a state for planning that is not stale, so that a refusal can be based on it.
     async fn confirmed_view(&self, call: &Call) -> Result<(View, Term), CallFailure> {
         let (_, term) = self.consensus.planning_view_for(call).await?;
-        Ok((self.consensus.linearizable_view(call.deadline).await?, term))
+        Ok((
+            self.consensus.linearizable_view(call.deadline.at()).await?,
+            term,
+        ))
     }
 
     /// Returns the users whose keys the caller may manage: those without a higher role.
@@ -220,7 +223,7 @@ impl AuthService {
             ],
             idempotency: None,
         };
-        let (index, outcome) = self.consensus.propose(envelope, call.deadline).await?;
+        let (index, outcome) = self.consensus.propose(envelope, call.deadline.at()).await?;
         Ok(matches!(outcome, Outcome::Applied(_)).then_some(index))
     }
 }

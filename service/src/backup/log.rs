@@ -1,15 +1,18 @@
 //! Sends the log after an entry, for the archive that `duet backup --follow` keeps.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use storage::keys::meta;
 use storage::parts::Part;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use types::ids::{LogIndex, Version};
 use types::{Error, ErrorCode, Result};
 use wire::backup::PartContent;
 
-use super::{BackupService, pass_part, send_files};
+use super::BackupService;
+use super::files::send_files;
+use super::stream::{Pace, pass_part};
 use crate::consensus::{View, stopping};
 use crate::files::chunks_of;
 
@@ -41,7 +44,7 @@ pub(super) async fn send(
     view: &View,
     mut after: LogIndex,
     body: &mpsc::Sender<Bytes>,
-    due: &mut Instant,
+    pace: &mut Pace,
 ) -> Result<bool> {
     while after < view.index {
         let (raft, upto) = (service.consensus.raft().clone(), view.index);
@@ -61,8 +64,10 @@ pub(super) async fn send(
             }
         }
         after += part.pairs;
-        let is_received = send_files(service, chunks, body, due).await?
-            && pass_part(body, due, PartContent::Log, part).await;
+        let chunks = futures::stream::iter(chunks);
+        let (files, consensus) = (&service.files, &service.consensus);
+        let is_received = send_files(files, consensus, chunks, &HashSet::new(), body, pace).await?
+            && pass_part(body, pace, PartContent::Log, part).await;
         if !is_received {
             return Ok(false);
         }

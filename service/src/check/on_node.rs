@@ -22,6 +22,7 @@ pub(super) fn all_layers(
     let mut violations = sql::check::state(planner, state)?;
     violations.extend(topics::check::state(&**state, Definitions::Stored)?);
     violations.extend(raft::check::state(&**state)?);
+    violations.extend(crate::files::index::violations(&**state)?);
     Ok(violations)
 }
 

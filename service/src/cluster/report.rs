@@ -2,7 +2,7 @@
 
 use raft::MemberStatus;
 use types::schema::Role;
-use wire::cluster::{ClusterReport, Member, MemberRole};
+use wire::cluster::{ClusterReport, Member, MemberRole, SnapshotTransfer};
 
 use crate::quorum;
 
@@ -56,6 +56,11 @@ fn member(m: &MemberStatus) -> Member {
         connection_error: error.map(|error| error.message.clone()),
         connection_rejected: error.is_some_and(|error| error.rejected),
         certificate_error: m.certificate_refusal.clone(),
+        snapshot_transfer: m.snapshot_transfer.map(|progress| SnapshotTransfer {
+            bytes: progress.bytes,
+            total_bytes: progress.total_bytes,
+            installing: progress.installing,
+        }),
     }
 }
 
@@ -76,6 +81,7 @@ fn client_member(m: &MemberStatus) -> Member {
         archive_failure: None,
         connection_error: None,
         certificate_error: None,
+        snapshot_transfer: None,
         ..member(m)
     }
 }

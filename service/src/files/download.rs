@@ -115,7 +115,7 @@ impl FileService {
             Some(found) => found,
             None => {
                 let work = catch_panic(async move { find() });
-                Box::pin(self.statements.run(&user.name, call.deadline, work)).await?
+                Box::pin(self.statements.run(&user.name, call.deadline.at(), work)).await?
             }
         };
         Ok(Download {

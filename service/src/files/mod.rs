@@ -7,16 +7,20 @@
 //!
 //! Every node serves every file (`download.rs`). If it lacks a chunk, it gets it from another node.
 //! In the background each node fetches the chunks that it lacks, and removes those that no file
-//! needs (`repair.rs`). The leader removes files that no row or message refers to (`sweep.rs`).
-//! docs/adr/0015 has the reasons.
+//! needs (`repair.rs`). The leader removes files that no row or message refers to (`sweep.rs`),
+//! with the help of an index (`index.rs`). docs/adr/0015 and 0077 have the reasons.
 
 mod copies;
 mod download;
+pub(crate) mod index;
 mod repair;
 mod server;
 mod sweep;
+#[cfg(test)]
+mod sweep_tests;
 mod threads;
 mod upload;
+mod uses;
 mod wire;
 
 use std::sync::Arc;
@@ -34,7 +38,7 @@ use crate::consensus::Consensus;
 use crate::sql::{Planning, StatementThreads};
 
 pub use self::download::{DOWNLOAD, Download, DownloadQuery, DownloadRequest};
-pub use self::repair::{chunks_of, chunks_of_tables, needed_chunks};
+pub use self::repair::{Chunk, chunks_of, chunks_of_tables};
 pub use self::server::{FileServer, service};
 #[cfg(test)]
 pub(crate) use self::sweep::first_sweep;

@@ -3,18 +3,23 @@
 //! The node fetches chunks that it lacks: it may have been stopped during an upload, be new, or
 //! have a damaged disk. It removes chunks that no file needs: their upload broke off, their
 //! statement failed, or the leader has removed their file.
+//!
+//! Most rounds compare only recent files and chunks. A round compares all of them after a start, a
+//! snapshot or the removal of a file, when the leader asks, and once in each interval of the sweep.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use prost::Message;
-use storage::chunks::ChunkStore;
+use storage::chunks::{ChunkStore, HEADER_BYTES};
 use storage::keys::{Kind, catalog as keys};
 use storage::{Direction, KeyRange, Read};
-use types::Result;
-use types::file::{ChunkName, FileId, FileRecord};
+use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
 use types::ids::{NodeId, TableId, Version};
+use types::limits::FILE_CHUNK_BYTES;
+use types::{Feature, Result};
 
 use super::FileService;
 use super::copies::Fetched;
@@ -25,32 +30,65 @@ use crate::limits;
 /// The result of comparing the chunks on the disk with the state.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Comparison {
-    /// Chunks that files need and the disk lacks, in ascending order.
-    missing: Vec<ChunkName>,
+    /// Chunks that files need and the disk lacks, each with the period of its file.
+    missing: Vec<(ChunkName, UploadPeriod)>,
     /// Chunks on the disk that no file needs, now or later.
     unneeded: Vec<ChunkName>,
+    /// Recent chunks that are needed, and whose period has ended.
+    to_settle: Vec<ChunkName>,
+    /// The first period that can still get new files.
+    first_open: UploadPeriod,
+}
+
+/// The knowledge that one round leaves for the next.
+#[derive(Default)]
+struct Known {
+    /// The node has the chunks of all earlier periods.
+    complete_before: UploadPeriod,
+    /// True if all chunks were compared, and there has been no reason to do so again.
+    is_current: bool,
 }
 
 impl FileService {
     /// Keeps the chunks of this node complete for as long as the node runs.
     pub async fn keep_chunks(self) {
+        let raft = self.consensus.raft();
         // After a restart, the node first applies its log again. Until then its state may lack
         // files whose chunks are on the disk, and these chunks would be removed.
-        if self.consensus.raft().recovered().await.is_err() {
+        if raft.recovered().await.is_err() {
             return;
         }
+        let removals = raft.key_watch(vec![Kind::File.prefix()]);
+        let (mut known, mut whole_at, mut rest) =
+            (Known::default(), Instant::now(), Duration::ZERO);
+        let mut asked_at: Option<Instant> = None;
         loop {
-            let compared = self.repair().await.unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot compare the files with the state");
-                Duration::ZERO
-            });
-            let pause = self.repair_interval();
-            let pause = pause.max(compared * limits::FILE_REPAIR_PAUSE_FACTOR);
+            known.is_current &= removals.changed().now_or_never().is_none()
+                && whole_at.elapsed() < self.settings.sweep_interval;
+            let is_whole = !known.is_current && whole_at.elapsed() >= rest;
+            let compared = self
+                .repair(is_whole, &mut known)
+                .await
+                .unwrap_or_else(|error| {
+                    tracing::debug!(%error, "cannot compare the files with the state");
+                    Duration::ZERO
+                });
+            let mut pause = self.repair_interval().min(self.settings.sweep_interval);
+            match (is_whole, compared * limits::FILE_REPAIR_PAUSE_FACTOR) {
+                (true, least) => (whole_at, rest) = (Instant::now(), least),
+                (false, least) => pause = pause.max(least),
+            }
             let mut leadership = self.consensus.leadership_watch();
             let stopped = async { while leadership.changed().await.is_ok() {} };
             tokio::select! {
                 () = stopped => return,
-                () = self.consensus.raft().files_wanted() => {}
+                () = raft.files_wanted() => {
+                    // The leader repeats its question until this node has all files.
+                    if asked_at.is_none_or(|at| at.elapsed() >= rest) {
+                        asked_at = Some(Instant::now());
+                        (known.is_current, rest) = (false, Duration::ZERO);
+                    }
+                }
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -67,47 +105,74 @@ impl FileService {
 
     /// Removes unneeded chunks, and fetches missing ones at a limited rate. Returns the duration of
     /// the search for them.
-    async fn repair(&self) -> Result<Duration> {
+    async fn repair(&self, is_whole: bool, known: &mut Known) -> Result<Duration> {
         let began = Instant::now();
         let view = self.consensus.local_view();
         let chunks = Arc::clone(&self.settings.chunks);
+        // Until all members are upgraded, this node may return to a release with one directory.
+        let settles = self.consensus.raft().supports(Feature::FileUses);
+        // While no chunk settles, the recent ones are all of them.
+        let from = (settles && !is_whole).then_some(known.complete_before);
         let compare = move || {
-            let compared = compare(&*view.state, &chunks);
-            for name in compared
-                .as_ref()
-                .map_or(&[][..], |found| found.unneeded.as_slice())
-            {
-                if let Err(error) = chunks.remove(name) {
+            let mut found = compare(&*view.state, &chunks, from)?;
+            let search = began.elapsed();
+            found.unneeded.retain(|name| {
+                !chunks.remove(name).unwrap_or_else(|error| {
                     tracing::warn!(%error, "cannot remove a part of a file");
-                }
+                    false
+                })
+            });
+            if settles {
+                settle(&chunks, &found.to_settle);
             }
-            compared
+            Ok((found, search))
         };
         let compared = tokio::task::spawn_blocking(compare).await;
-        let search = began.elapsed();
-        let Comparison { missing, .. } = match compared.map_err(|_| stopping())? {
+        let (found, search) = match compared.map_err(|_| stopping())? {
             Ok(compared) => compared,
             Err(Unreadable::State(error)) => self.consensus.stored(Err(error))?,
             Err(Unreadable::Chunks(error)) => {
                 tracing::warn!(%error, "cannot read the directory of files");
-                return Ok(search);
+                return Ok(began.elapsed());
             }
         };
+        known.is_current |= is_whole && found.unneeded.is_empty();
+        let periods = found.missing.iter().map(|(_, period)| *period);
+        known.complete_before = periods.fold(found.first_open, UploadPeriod::min);
+        if self.fetch_missing(&found, settles, known).await? {
+            self.settings.complete_at.send_replace(view.index);
+        }
+        Ok(search)
+    }
+
+    /// Returns true if this node now has each missing chunk that any member has.
+    async fn fetch_missing(
+        &self,
+        found: &Comparison,
+        settles: bool,
+        known: &mut Known,
+    ) -> Result<bool> {
         let report = &self.settings.report;
-        report.send_modify(|report| report.missing_chunks = missing.len() as u64);
+        report.send_modify(|report| report.missing_chunks = found.missing.len() as u64);
         let (mut is_complete, mut lost) = (true, 0);
-        for name in &missing {
+        for &(name, period) in &found.missing {
             if self.consensus.raft().disk().full {
                 tracing::debug!("the disk is nearly full; not fetching missing parts of files");
-                return Ok(search);
+                return Ok(false);
             }
-            match self.fetch(NODE, *name).await? {
+            let began = tokio::time::Instant::now();
+            match self.fetch(NODE, name).await? {
                 Fetched::Chunk { bytes, is_stored } => {
                     is_complete &= is_stored;
                     report.send_modify(|report| report.missing_chunks -= u64::from(is_stored));
-                    let pause_ms =
+                    if settles && period < found.first_open {
+                        let chunks = Arc::clone(&self.settings.chunks);
+                        let settled = tokio::task::spawn_blocking(move || settle(&chunks, &[name]));
+                        settled.await.map_err(|_| stopping())?;
+                    }
+                    let least_ms =
                         bytes.len() as u64 * 1_000 / limits::FILE_REPAIR_BYTES_PER_SECOND;
-                    tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+                    tokio::time::sleep_until(began + Duration::from_millis(least_ms)).await;
                 }
                 Fetched::Nowhere => lost += 1,
                 Fetched::Unreachable => is_complete = false,
@@ -119,11 +184,17 @@ impl FileService {
                 lost,
                 "no node has some parts of files that the state mentions"
             );
+        } else if is_complete {
+            known.complete_before = found.first_open;
         }
-        if is_complete {
-            self.settings.complete_at.send_replace(view.index);
-        }
-        Ok(search)
+        Ok(is_complete)
+    }
+}
+
+/// Settles chunks. The next round repeats this after a failure.
+fn settle(chunks: &ChunkStore, names: &[ChunkName]) {
+    if let Err(error) = names.iter().try_for_each(|name| chunks.settle(name)) {
+        tracing::warn!(%error, "cannot move a part of a file to its directory");
     }
 }
 
@@ -144,24 +215,10 @@ impl From<std::io::Error> for Unreadable {
     }
 }
 
-/// Returns the names of the chunks of all files in the state, each with its file.
-pub fn needed_chunks(state: &dyn Read) -> storage::Result<Vec<(ChunkName, FileId)>> {
-    chunks_where(state, |_file| true)
-}
-
-/// Same as [`needed_chunks`], for the files in the rows of some tables.
+/// Returns the names of the chunks of the files in the rows of some tables, each with its file.
 pub fn chunks_of_tables(
     state: &dyn Read,
     tables: &BTreeSet<TableId>,
-) -> storage::Result<Vec<(ChunkName, FileId)>> {
-    chunks_where(state, |file| {
-        file.tables().any(|table| tables.contains(&table))
-    })
-}
-
-fn chunks_where(
-    state: &dyn Read,
-    is_wanted: impl Fn(&FileRecord) -> bool,
 ) -> storage::Result<Vec<(ChunkName, FileId)>> {
     let mut needed = Vec::new();
     let files = KeyRange::prefix(&Kind::File.prefix());
@@ -169,60 +226,112 @@ fn chunks_where(
         let (key, stored) = pair?;
         let file = file_of(&key)?;
         let (_, record) = record(&key, &stored)?;
-        if is_wanted(&record) {
+        if record.tables().any(|table| tables.contains(&table)) {
             needed.extend(record.chunk_names().map(|name| (name, file)));
         }
     }
     Ok(needed)
 }
 
-/// Returns the names of the chunks of the file with this key, or none if it is not in the state.
-pub fn chunks_of(state: &dyn Read, key: &[u8]) -> storage::Result<Vec<(ChunkName, FileId)>> {
+/// A chunk, as the record of its file describes it.
+#[derive(Clone, Copy, Debug)]
+pub struct Chunk {
+    /// The hash of its bytes.
+    pub name: ChunkName,
+    /// The file that it belongs to.
+    pub file: FileId,
+    /// Its size, with the header.
+    pub bytes: usize,
+}
+
+/// Returns the chunks of the file with this key, or none if it is not in the state.
+pub fn chunks_of(state: &dyn Read, key: &[u8]) -> storage::Result<Vec<Chunk>> {
     let Some(stored) = state.get(key)? else {
         return Ok(Vec::new());
     };
     let file = file_of(key)?;
     let (_, record) = record(key, &stored)?;
-    Ok(record.chunk_names().map(|name| (name, file)).collect())
+    let size = usize::try_from(record.size).unwrap_or(usize::MAX);
+    let chunk = |(number, name): (usize, ChunkName)| {
+        let left = size.saturating_sub(number * FILE_CHUNK_BYTES);
+        let bytes = HEADER_BYTES + left.min(FILE_CHUNK_BYTES);
+        Chunk { name, file, bytes }
+    };
+    Ok(record.chunk_names().enumerate().map(chunk).collect())
 }
 
-fn file_of(key: &[u8]) -> storage::Result<FileId> {
+pub(super) fn file_of(key: &[u8]) -> storage::Result<FileId> {
     keys::split_file(key).map_err(|error| storage::Error::Corrupt {
         what: format!("the key of a file: {error}"),
     })
 }
 
-/// Compares the chunks with the files in the state.
+/// Compares the recent chunks with the files from the period `from` on, or for `None` all chunks
+/// with all files.
 ///
 /// A chunk without a file may belong to an upload whose log entry this node has not applied yet.
 /// Only when the period of the upload has ended, no later entry can refer to it, see
 /// [`sql::uploads`].
-fn compare(state: &dyn Read, chunks: &ChunkStore) -> Result<Comparison, Unreadable> {
-    let needed = needed_chunks(state)?.into_iter();
-    let mut needed: Vec<ChunkName> = needed.map(|(name, _)| name).collect();
-    needed.sort_unstable();
-    let mut present = chunks.names()?;
-    present.sort_unstable();
-    let is_missing = |name: &ChunkName| present.binary_search(name).is_err();
-    let mut unneeded = Vec::new();
-    for name in &present {
-        if needed.binary_search(name).is_ok() {
-            continue;
-        }
-        let is_over = match chunks.file_of(name)? {
-            Some(file) => sql::uploads::has_ended(state, file.period)?,
-            // A chunk without a readable header is damaged. Other nodes have copies of it.
-            None => true,
-        };
-        if is_over {
-            unneeded.push(*name);
+fn compare(
+    state: &dyn Read,
+    chunks: &ChunkStore,
+    from: Option<UploadPeriod>,
+) -> Result<Comparison, Unreadable> {
+    let mut found = Comparison {
+        first_open: sql::uploads::first_open(state)?,
+        ..Comparison::default()
+    };
+    let needed = needed_from(state, from.unwrap_or_default())?;
+    let mut is_listed = vec![false; needed.len()];
+    let settled = (0..=u8::MAX).filter(|_| from.is_none()).map(Some);
+    for directory in settled.chain([None]) {
+        for name in directory.map_or_else(|| chunks.recent(), |first| chunks.settled(first))? {
+            let (period, is_needed) = match needed.binary_search_by(|(of, _)| of.cmp(&name)) {
+                Ok(at) => {
+                    is_listed[at] = true;
+                    (Some(needed[at].1), true)
+                }
+                Err(_) => match chunks.file_of(&name)? {
+                    Some(file) => {
+                        let own = chunks_of(state, &keys::file(file))?;
+                        (Some(file.period), own.iter().any(|of| of.name == name))
+                    }
+                    // The chunk is damaged. Other nodes have copies of it.
+                    None => (None, false),
+                },
+            };
+            match (period.is_none_or(|of| of < found.first_open), is_needed) {
+                (true, false) => found.unneeded.push(name),
+                (true, true) if directory.is_none() => found.to_settle.push(name),
+                _ => {}
+            }
         }
     }
-    needed.retain(is_missing);
-    Ok(Comparison {
-        missing: needed,
-        unneeded,
-    })
+    for (chunk, is_listed) in needed.into_iter().zip(is_listed) {
+        if !is_listed && !chunks.has(&chunk.0)? {
+            found.missing.push(chunk);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the chunks of the files from a period on, in ascending order, with their periods.
+fn needed_from(
+    state: &dyn Read,
+    period: UploadPeriod,
+) -> storage::Result<Vec<(ChunkName, UploadPeriod)>> {
+    let (mut needed, number) = (Vec::new(), [0; 16]);
+    let files = KeyRange {
+        start: keys::file(FileId { period, number }),
+        ..KeyRange::prefix(&Kind::File.prefix())
+    };
+    for pair in state.scan(&files, Direction::Forward) {
+        let (key, stored) = pair?;
+        let (period, (_, record)) = (file_of(&key)?.period, record(&key, &stored)?);
+        needed.extend(record.chunk_names().map(|name| (name, period)));
+    }
+    needed.sort_unstable();
+    Ok(needed)
 }
 
 /// Removes a chunk of a failed upload. Keeps it if the state has its file, because then the upload
@@ -286,12 +395,12 @@ mod tests {
             ..FileRecord::default()
         };
         put(&engine, keys::file(file(1, 1)), &record.encode_to_vec());
-        let compared = || compare(&*engine.snapshot(), &chunks).ok().unwrap();
+        let compared = |from| compare(&*engine.snapshot(), &chunks, from).ok().unwrap();
         let nothing_ended = Comparison {
-            missing: vec![missing],
-            unneeded: Vec::new(),
+            missing: vec![(missing, 1)],
+            ..Comparison::default()
         };
-        assert_eq!(compared(), nothing_ended);
+        assert_eq!(compared(None), nothing_ended);
         for period in [2, 3] {
             put(
                 &engine,
@@ -301,9 +410,28 @@ mod tests {
         }
         let period_1_ended = Comparison {
             unneeded: vec![old],
+            to_settle: vec![known],
+            first_open: 2,
             ..nothing_ended
         };
-        assert_eq!(compared(), period_1_ended);
+        assert_eq!(compared(None), period_1_ended);
+        let of_recent_files = Comparison {
+            missing: Vec::new(),
+            ..period_1_ended
+        };
+        assert_eq!(compared(Some(2)), of_recent_files);
+
+        // Only a whole comparison lists the settled chunks.
+        settle(&chunks, &[known, old]);
+        for (from, unneeded) in [(Some(1), Vec::new()), (None, vec![old])] {
+            let expected = Comparison {
+                missing: vec![(missing, 1)],
+                unneeded,
+                to_settle: Vec::new(),
+                first_open: 2,
+            };
+            assert_eq!(compared(from), expected);
+        }
         assert!(chunks.has(&pending).unwrap());
 
         for name in [known, pending] {

@@ -1,12 +1,14 @@
 //! Removes files that no row and no message refers to.
 //!
-//! The leader searches all rows and messages at regular intervals. A file without a reference is
-//! marked as unused, and from then on no new row can refer to it. If the next search does not find
-//! a reference either, the file is removed. A row that was planned before the mark may still be
-//! written after it. The next search then finds this row and removes the mark. While the log is
-//! archived, a file stays until its mark is in the archive, and with it the file's content.
+//! The leader sweeps at regular intervals. It first removes the entries of the index whose row or
+//! message no longer has the file ([`storage::file_uses`]). A file without an entry is marked as
+//! unused, and from then on no new row can refer to it. If the next sweep finds no use either, the
+//! file is removed; otherwise its mark is. While the log is archived, a file stays until its mark
+//! is in the archive, and with it the file's content.
 //!
-//! Each search also begins the next upload period, see [`sql::uploads`].
+//! Until the index is complete, a sweep searches all rows and messages instead.
+//!
+//! Each sweep also begins the next upload period, see [`sql::uploads`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,23 +16,23 @@ use std::time::{Duration, Instant};
 
 use prost::Message;
 use sql::Catalog;
-use storage::keys::{Kind, catalog as keys, rows};
-use storage::{Direction, KeyRange, Snapshot};
-use topics::message;
-use types::command::{Change, Command, CommandKind, Envelope, Expectation, Write};
-use types::file::{FileId, FileRecord, id_in};
-use types::ids::{ColumnId, LogIndex, TableId, Term, Version};
+use storage::check::{under, versioned, violation};
+use storage::keys::{Kind, catalog as keys};
+use storage::{Direction, KeyRange, Pair, Read, Snapshot, file_uses};
+use types::command::{Envelope, Expectation};
+use types::file::FileId;
+use types::ids::{LogIndex, Term};
 use types::outcome::Outcome;
-use types::row::{self, MalformedRow};
-use types::value::{DataType, Value};
 
 use super::FileService;
-use super::repair::record;
+use super::index::Edit;
+use super::repair::{file_of, record};
+use super::uses::{HOLDERS, Tables};
 use crate::call::CallFailure;
 use crate::consensus::stopping;
-use crate::limits::{FILE_REPAIR_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
+use crate::limits::{FILE_SWEEP_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 
-/// Timeout of a proposal. The next search repeats one that failed.
+/// Timeout of a proposal. The next sweep repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A log entry gets no further records once it has this many bytes of them.
 const ENTRY_BYTES: usize = 1024 * 1024;
@@ -55,7 +57,7 @@ impl FileService {
                 );
             }
             led_in = leads_in;
-            let pause = began.elapsed() * FILE_REPAIR_PAUSE_FACTOR;
+            let pause = began.elapsed() * FILE_SWEEP_PAUSE_FACTOR;
             let pause = pause.max(self.settings.sweep_interval);
             let mut leadership = self.consensus.leadership_watch();
             let stopped = async { while leadership.changed().await.is_ok() {} };
@@ -65,58 +67,48 @@ impl FileService {
         }
     }
 
-    /// Begins the next upload period, and searches all rows and messages once.
+    /// Begins the next upload period, and examines each file once.
     async fn sweep(&self, term: Term) -> Result<(), CallFailure> {
-        let (view, _) = self
-            .consensus
-            .planning_view(Instant::now() + PROPOSE_TIMEOUT)
-            .await?;
-        let period = sql::uploads::begin_next(&*view.state);
-        let (is_next, begins) = self.consensus.stored(period)?;
-        self.change(term, vec![is_next], vec![begins]).await?;
+        let state = self.state_in(term).await?;
+        let (is_next, begins) = self.consensus.stored(sql::uploads::begin_next(&*state))?;
+        let period = Edit {
+            expectations: vec![is_next],
+            changes: vec![begins],
+        };
+        self.change(term, period.into_envelope()).await?;
 
-        let catalog = self.catalog.clone();
-        let begin = move || Search::begin(&catalog, view.state);
-        let mut search = self.blocking(begin).await?;
-        while search.has_more() {
-            let leadership = self.consensus.raft().leadership();
-            if !leadership.is_leader || leadership.term != term {
-                return Err(CallFailure::NotLeader);
+        let mut sweep = self.blocking(move || Sweep::begin(state)).await?;
+        while sweep.has_more() {
+            let (state, began) = (self.state_in(term).await?, Instant::now());
+            let (catalog, archived) = (self.catalog.clone(), self.consensus.raft().archived());
+            let step = move || Ok((sweep.step(&catalog, state, archived)?, sweep));
+            let (envelope, rest) = self.blocking(step).await?;
+            let pause = began.elapsed();
+            sweep = rest;
+            if let Some(envelope) = envelope {
+                self.change(term, envelope).await?;
             }
-            let began = Instant::now();
-            search = self.blocking(move || search.step()).await?;
             // Leave at least half of the time to requests.
-            tokio::time::sleep(began.elapsed()).await;
+            tokio::time::sleep(pause).await;
         }
-        search.archived = self.consensus.raft().archived();
-        let mut changed = 0;
-        while changed < search.files.len() {
-            let batch = move || search.changes(changed).map(|batch| (search, batch));
-            let (searched, batch) = self.blocking(batch).await?;
-            (search, changed) = (searched, batch.next);
-            if !batch.changes.is_empty() {
-                self.change(term, batch.expectations, batch.changes).await?;
-            }
+        if sweep.records > 0 {
+            let (records, bytes, indexed) = (sweep.records, sweep.bytes, sweep.search.is_none());
+            tracing::info!(records, bytes, indexed, "swept the files");
         }
         Ok(())
     }
 
-    async fn change(
-        &self,
-        term: Term,
-        expectations: Vec<Expectation>,
-        changes: Vec<Change>,
-    ) -> Result<(), CallFailure> {
-        let write = Write {
-            delete_ranges: Vec::new(),
-            changes,
-        };
-        let envelope = Envelope {
-            term,
-            expectations,
-            commands: vec![Command::from(CommandKind::Write(write))],
-            ..Envelope::default()
-        };
+    /// Returns the current state, if this node still leads in that term.
+    async fn state_in(&self, term: Term) -> Result<Arc<dyn Snapshot>, CallFailure> {
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        match self.consensus.planning_view(deadline).await? {
+            (view, now) if now == term => Ok(view.state),
+            _ => Err(CallFailure::NotLeader),
+        }
+    }
+
+    async fn change(&self, term: Term, envelope: Envelope) -> Result<(), CallFailure> {
+        let envelope = Envelope { term, ..envelope };
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         if let Outcome::Rejected(rejection) = outcome {
@@ -138,184 +130,146 @@ impl FileService {
     }
 }
 
-/// A file during a search.
-#[derive(Debug)]
-struct Searched {
-    id: FileId,
-    /// True if one of the file's tables exists.
-    has_table: bool,
-    /// See [`FileRecord::unused`].
-    is_marked: bool,
-    /// True if a row or message that refers to the file was found.
-    is_used: bool,
+/// One sweep. It reads the entries of the index, or else rows and messages, and then the files.
+pub(super) struct Sweep {
+    /// The key at which the next step begins, or `None` at the end.
+    next: Option<Vec<u8>>,
+    /// `None` if the index is complete.
+    search: Option<Search>,
+    /// Number of records that were read.
+    pub records: usize,
+    /// Their size.
+    bytes: usize,
 }
 
-/// A range of the state that remains to be searched.
-#[derive(Debug)]
-struct Rest {
-    range: KeyRange,
-    place: Place,
-}
-
-#[derive(Debug)]
-enum Place {
-    /// The rows of a table, with the ids of its FILE columns.
-    Rows(Vec<ColumnId>),
-    /// The messages of all topics, or their copies.
-    Messages,
-}
-
-/// A search for references in one snapshot of the state.
+/// A search of all rows and messages.
 struct Search {
+    /// All steps read this state, because they could miss a cell that moves to another row.
     state: Arc<dyn Snapshot>,
-    /// All files, in ascending order of their ids.
-    files: Vec<Searched>,
-    /// The existing tables. Nobody can read the files of dropped tables any more.
-    tables: BTreeSet<TableId>,
-    /// The ranges that remain to be searched. The last one is searched next.
-    rest: Vec<Rest>,
-    /// The last log entry that is archived, if an archiver is active.
-    archived: Option<LogIndex>,
+    /// The files for which no use was found so far.
+    unused: BTreeSet<FileId>,
 }
 
-/// Changes for one log entry.
-#[derive(Debug, Default)]
-struct SweepChanges {
-    expectations: Vec<Expectation>,
-    changes: Vec<Change>,
-    /// Index of the first file in [`Search::files`] that the next entry has to change.
-    next: usize,
-}
-
-impl Search {
-    fn begin(catalog: &Catalog, state: Arc<dyn Snapshot>) -> storage::Result<Search> {
-        let tables = catalog.all_tables(&*state)?;
-        let ids: BTreeSet<TableId> = tables.iter().map(|table| table.record.id).collect();
-        let mut files = Vec::new();
-        let records = KeyRange::prefix(&Kind::File.prefix());
-        for pair in state.scan(&records, Direction::Forward) {
-            let (key, stored) = pair?;
-            let record = record(&key, &stored)?.1;
-            let id = keys::split_file(&key).map_err(|_| corrupt(&key))?;
-            files.push(Searched {
-                id,
-                has_table: record.tables().any(|table| ids.contains(&table)),
-                is_marked: record.unused,
-                is_used: false,
-            });
+impl Sweep {
+    pub fn begin(state: Arc<dyn Snapshot>) -> storage::Result<Sweep> {
+        let (mut first, mut search) = (Kind::FileUse, None);
+        if file_uses::position(&*state)?.as_deref() != Some(file_uses::COMPLETE) {
+            let files = under(&*state, &Kind::File.prefix()).map(|pair| file_of(&pair?.0));
+            let unused = files.collect::<storage::Result<_>>()?;
+            (first, search) = (HOLDERS[0], Some(Search { state, unused }));
         }
-        let mut rest = Vec::from([Kind::Message, Kind::Redriven].map(|kind| Rest {
-            range: KeyRange::prefix(&kind.prefix()),
-            place: Place::Messages,
-        }));
-        for table in &tables {
-            let columns = table.record.columns.iter();
-            let columns = columns.filter(|column| column.data_type == DataType::File);
-            let columns: BTreeSet<ColumnId> = columns.map(|column| column.id).collect();
-            if !columns.is_empty() {
-                rest.push(Rest {
-                    range: KeyRange::prefix(&rows::table_prefix(table.record.storage_id())),
-                    place: Place::Rows(columns.into_iter().collect()),
-                });
-            }
-        }
-        Ok(Search {
-            state,
-            files,
-            tables: ids,
-            rest,
-            archived: None,
+        Ok(Sweep {
+            next: Some(first.prefix()),
+            search,
+            records: 0,
+            bytes: 0,
         })
     }
 
-    /// Returns true if another step can find references to files that seem unused.
-    fn has_more(&self) -> bool {
-        let can_be_used = |file: &Searched| !file.is_used && file.has_table;
-        !self.rest.is_empty() && self.files.iter().any(can_be_used)
+    pub fn has_more(&self) -> bool {
+        self.next.is_some()
     }
 
-    /// Searches the next few MiB.
-    fn step(mut self) -> storage::Result<Search> {
-        let Some(Rest { range, place }) = self.rest.pop() else {
-            return Ok(self);
+    /// Reads the next few MiB, and returns their changes, if any. `archived` is the last log entry
+    /// that is archived, if an archiver is active.
+    pub fn step(
+        &mut self,
+        catalog: &Catalog,
+        current: Arc<dyn Snapshot>,
+        archived: Option<LogIndex>,
+    ) -> storage::Result<Option<Envelope>> {
+        let state = (self.search.as_ref()).map_or(current, |search| Arc::clone(&search.state));
+        let start = self.next.take().unwrap_or_default();
+        let Some(kind) = Kind::of(&start) else {
+            return Ok(None);
         };
-        let (mut bytes, mut last) = (0, None);
-        let mut used = BTreeSet::new();
-        for pair in self.state.scan(&range, Direction::Forward) {
-            let (key, stored) = pair?;
-            let searched = match &place {
-                Place::Rows(columns) => in_row(&stored, columns, &mut used),
-                Place::Messages => {
-                    let message = message::decode(&key, &stored)?;
-                    match self.tables.contains(&message.table_id) {
-                        true => in_message(&message, &mut used),
-                        false => Ok(()),
-                    }
+        let tables = Tables::load(catalog, &*state)?;
+        self.next = (kind != Kind::File).then(|| Kind::File.prefix());
+        if let Some(search) = self.search.as_mut().filter(|_| kind != Kind::File) {
+            if !search.unused.is_empty() {
+                let found = tables.search(&*state, &start)?;
+                for (file, _) in &found.uses {
+                    search.unused.remove(file);
                 }
-            };
-            searched.map_err(|MalformedRow| corrupt(&key))?;
-            bytes += key.len() + stored.len();
-            if bytes >= FILE_SWEEP_STEP_BYTES {
-                last = Some(key);
+                self.records += found.records;
+                self.bytes += found.bytes;
+                self.next = found.next.or(self.next.take());
+            }
+            return Ok(None);
+        }
+        let end = KeyRange::prefix(&kind.prefix()).end;
+        let (mut edit, mut written, before) = (Edit::default(), 0, self.bytes);
+        for pair in state.scan(&KeyRange { start, end }, Direction::Forward) {
+            let (pair, changes) = (pair?, edit.changes.len());
+            if changes == FILE_SWEEP_RECORDS
+                || written >= ENTRY_BYTES
+                || self.bytes - before >= FILE_SWEEP_STEP_BYTES
+            {
+                self.next = Some(pair.0);
                 break;
             }
-        }
-        for id in used {
-            if let Ok(at) = self.files.binary_search_by_key(&id, |file| file.id) {
-                self.files[at].is_used = true;
+            let size = pair.0.len() + pair.1.len();
+            self.records += 1;
+            self.bytes += size;
+            match kind {
+                Kind::File => self.examine_file(&*state, archived, pair, &mut edit)?,
+                _ => self.examine_use(&*state, &tables, pair, &mut edit)?,
             }
+            written += size * (edit.changes.len() - changes);
         }
-        if let Some(last) = last {
-            let range = KeyRange {
-                // The smallest key above `last`.
-                start: [&last[..], &[0]].concat(),
-                ..range
-            };
-            self.rest.push(Rest { range, place });
-        }
-        Ok(self)
+        Ok((!edit.changes.is_empty()).then(|| edit.into_envelope()))
     }
 
-    /// Returns the next changes, from the file at `from` on.
-    fn changes(&self, from: usize) -> storage::Result<SweepChanges> {
-        let mut batch = SweepChanges {
-            next: self.files.len(),
-            ..SweepChanges::default()
-        };
-        let mut bytes = 0;
-        for (at, file) in self.files.iter().enumerate().skip(from) {
-            if file.is_used && !file.is_marked {
-                continue;
+    /// Removes an entry of the index if its use has ended. A new use gives it another version.
+    fn examine_use(
+        &mut self,
+        state: &dyn Read,
+        tables: &Tables,
+        (key, stored): Pair,
+        edit: &mut Edit,
+    ) -> storage::Result<()> {
+        let (file, holder) = keys::split_file_use(&key).map_err(|e| violation(e.to_string()))?;
+        if let Some(held) = state.get(holder)? {
+            self.records += 1;
+            self.bytes += held.len();
+            if tables.files_in(holder, &held)?.contains(&file) {
+                return Ok(());
             }
-            if batch.changes.len() == FILE_SWEEP_RECORDS || bytes >= ENTRY_BYTES {
-                batch.next = at;
-                break;
-            }
-            let key = keys::file(file.id);
-            let stored = self.state.get(&key)?.ok_or_else(|| corrupt(&key))?;
-            let (version, record) = record(&key, &stored)?;
-            let marked = FileRecord {
-                unused: !file.is_marked,
-                ..record
-            };
-            // Used: remove the mark. Unused and not marked: mark it. Unused and marked: remove it.
-            let is_removed = file.is_marked && !file.is_used;
-            // The archiver may not have copied the file yet.
-            if is_removed && self.archived.is_some_and(|index| index < version.index) {
-                continue;
-            }
-            let after = (!is_removed).then(|| marked.encode_to_vec());
-            bytes += after.as_ref().map_or(0, Vec::len);
-            batch
-                .expectations
-                .push(Expectation::version(key.clone(), version));
-            batch.changes.push(Change {
-                key: key.into(),
-                after: after.map(Into::into),
-                event: None,
-            });
         }
-        Ok(batch)
+        let unchanged = Expectation::version(key.clone(), versioned(&stored)?.0);
+        edit.set(key, None, unchanged);
+        Ok(())
+    }
+
+    /// Marks an unused file, or removes it if it is marked. Removes the mark of a used file.
+    fn examine_file(
+        &self,
+        state: &dyn Read,
+        archived: Option<LogIndex>,
+        (key, stored): Pair,
+        edit: &mut Edit,
+    ) -> storage::Result<()> {
+        let (id, (version, mut file)) = (file_of(&key)?, record(&key, &stored)?);
+        let uses = keys::file_use(id, &[]);
+        let is_unused = match &self.search {
+            Some(search) => search.unused.contains(&id),
+            None => under(state, &uses).next().transpose()?.is_none(),
+        };
+        let after = match (file.unused, is_unused) {
+            (false, false) => return Ok(()),
+            // The archiver may not have copied the file yet.
+            (true, true) if archived.is_some_and(|index| index < version.index) => return Ok(()),
+            (true, true) => None,
+            _ => {
+                file.unused = is_unused;
+                Some(file.encode_to_vec())
+            }
+        };
+        if is_unused && self.search.is_none() {
+            edit.expectations.push(Expectation::prefix_empty(uses));
+        }
+        edit.set(key.clone(), after, Expectation::version(key, version));
+        Ok(())
     }
 }
 
@@ -323,203 +277,11 @@ impl Search {
 #[cfg(test)]
 pub(crate) fn first_sweep(
     catalog: &Catalog,
-    state: Arc<dyn Snapshot>,
-) -> storage::Result<(Vec<Expectation>, Vec<Change>)> {
-    let mut search = Search::begin(catalog, state)?;
-    while search.has_more() {
-        search = search.step()?;
+    state: &Arc<dyn Snapshot>,
+) -> storage::Result<Option<Envelope>> {
+    let (mut sweep, mut first) = (Sweep::begin(Arc::clone(state))?, None);
+    while sweep.has_more() && first.is_none() {
+        first = sweep.step(catalog, Arc::clone(state), None)?;
     }
-    let first = search.changes(0)?;
-    Ok((first.expectations, first.changes))
-}
-
-/// Adds the files that a row refers to in its columns with these ids.
-fn in_row(
-    stored: &[u8],
-    columns: &[ColumnId],
-    used: &mut BTreeSet<FileId>,
-) -> Result<(), MalformedRow> {
-    let (_, row) = Version::split(stored).ok_or(MalformedRow)?;
-    row::decode_columns(row, columns, |_, value| used.extend(id_of(&value)))
-}
-
-/// Adds the files that a message refers to.
-fn in_message(
-    message: &message::Message<'_>,
-    used: &mut BTreeSet<FileId>,
-) -> Result<(), MalformedRow> {
-    for image in [message.before, message.after].into_iter().flatten() {
-        used.extend(
-            row::decode(image)?
-                .iter()
-                .filter_map(|(_, value)| id_of(value)),
-        );
-    }
-    Ok(())
-}
-
-fn id_of(value: &Value) -> Option<FileId> {
-    match value {
-        Value::File(cell) => id_in(cell),
-        _ => None,
-    }
-}
-
-fn corrupt(key: &[u8]) -> storage::Error {
-    storage::Error::Corrupt {
-        what: format!("a value with a file, at key {key:02x?}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use storage::memory::MemoryEngine;
-    use storage::{Durability, Engine, Op};
-    use types::schema::{AccessLevel, Column, KeyComments, PayloadMode, RowOp, Table, TableKind};
-
-    use super::*;
-
-    const TABLE: TableId = 5;
-
-    fn id(number: u8) -> FileId {
-        FileId {
-            period: 1,
-            number: [number; 16],
-        }
-    }
-
-    fn write(engine: &MemoryEngine, op: Op) {
-        engine.write(&[op], Durability::Flushed).expect("memory");
-    }
-
-    fn put(engine: &MemoryEngine, key: Vec<u8>, value: &[u8]) {
-        let value = [&Version::default().to_bytes()[..], value].concat();
-        write(engine, Op::Put { key, value });
-    }
-
-    /// Adds a file, and returns a row that refers to it.
-    fn add(engine: &MemoryEngine, table_id: TableId, number: u8, unused: bool) -> Vec<u8> {
-        let record = FileRecord {
-            table_id,
-            unused,
-            ..FileRecord::default()
-        };
-        put(engine, keys::file(id(number)), &record.encode_to_vec());
-        let cell = Value::File(record.reference(id(number)).to_json());
-        row::encode(1, [(2, &cell)])
-    }
-
-    /// Returns an engine with a table whose column 2 contains files.
-    fn with_table() -> MemoryEngine {
-        let engine = MemoryEngine::new();
-        let column = Column {
-            id: 2,
-            name: "attachment".into(),
-            ..sql::values::composites::column_of(DataType::File)
-        };
-        let table = Table {
-            id: TABLE,
-            namespace_id: 1,
-            namespace: "demo".into(),
-            name: "documents".into(),
-            kind: TableKind::Shared,
-            access: AccessLevel::Private,
-            ttl_seconds: None,
-            relayed: false,
-            schema_version: 1,
-            columns: vec![column],
-            next_column_id: 3,
-            primary_key: Vec::new(),
-            key_name: None,
-            indexes: Vec::new(),
-            checks: Vec::new(),
-            foreign_keys: Vec::new(),
-            referenced_by: Vec::new(),
-            routes: Vec::new(),
-            created_at: 0,
-            storage_id: None,
-            rewrite: None,
-            view: None,
-            on_commit: None,
-            comment: None,
-            key_comments: KeyComments::default(),
-            row_security: false,
-            policies: Vec::new(),
-            triggers: Vec::new(),
-        };
-        let json = serde_json::to_vec(&table).expect("JSON");
-        put(&engine, keys::table(TABLE), &json);
-        engine
-    }
-
-    /// Searches everything, and returns the changed files: true if a file is now marked as unused,
-    /// false if its mark is removed, and none if the file itself is removed.
-    fn search(engine: &MemoryEngine) -> Vec<(u8, Option<bool>)> {
-        let search = Search::begin(&Catalog::new(), engine.snapshot());
-        let mut search = search.expect("memory");
-        while search.has_more() {
-            search = search.step().expect("memory");
-        }
-        let batch = search.changes(0).expect("memory");
-        assert_eq!(batch.next, search.files.len());
-        assert_eq!(batch.expectations.len(), batch.changes.len());
-        let change = |change: Change| {
-            let id = keys::split_file(&change.key).expect("a file");
-            let after = change
-                .after
-                .map(|after| FileRecord::decode(after).expect("a record"));
-            (id.number[0], after.map(|record| record.unused))
-        };
-        batch.changes.into_iter().map(change).collect()
-    }
-
-    #[test]
-    fn files_without_references_are_marked_and_then_removed() {
-        let engine = with_table();
-        for (number, unused) in [(1, false), (2, true)] {
-            let row = add(&engine, TABLE, number, unused);
-            put(
-                &engine,
-                rows::row(TABLE, None, [&Value::Int(number.into())]),
-                &row,
-            );
-        }
-        add(&engine, TABLE, 3, false);
-        add(&engine, TABLE, 4, true);
-        add(&engine, TABLE + 1, 5, true);
-        let due = [(2, Some(false)), (3, Some(true)), (4, None), (5, None)];
-        assert_eq!(search(&engine), due);
-    }
-
-    #[test]
-    fn a_file_stays_as_long_as_a_message_refers_to_it() {
-        let engine = with_table();
-        let row = add(&engine, TABLE, 1, true);
-        let key = storage::keys::topics::message(7, 0, 0);
-        let message = message::Message {
-            renderer: 1,
-            op: RowOp::Delete,
-            payload: PayloadMode::Full,
-            version: Version::default(),
-            wall_time: 0,
-            table_id: TABLE,
-            user: "",
-            key: "",
-            before: Some(&row),
-            after: None,
-            chain: 0,
-            notes: &[],
-        };
-        let value = message.encode(&key);
-        write(
-            &engine,
-            Op::Put {
-                key: key.clone(),
-                value,
-            },
-        );
-        assert_eq!(search(&engine), [(1, Some(false))]);
-        write(&engine, Op::Delete { key });
-        assert_eq!(search(&engine), [(1, None)]);
-    }
+    Ok(first)
 }

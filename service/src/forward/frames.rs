@@ -113,6 +113,12 @@ pub struct ForwardedCall {
     /// See [`crate::call::Call::traceparent`].
     #[prost(string, optional, tag = "26")]
     pub traceparent: Option<String>,
+    /// Time by which progress can extend the deadline, in milliseconds.
+    #[prost(uint64, tag = "27")]
+    pub extension_ms: u64,
+    /// Time from each progress to the extended deadline, in milliseconds.
+    #[prost(uint64, tag = "28")]
+    pub stall_timeout_ms: u64,
 }
 
 /// A message from the leader, back to the node that the client is connected to.

@@ -79,12 +79,13 @@ impl Forwarder {
         if_orphaned: impl FnOnce(Reply) + Send + 'static,
     ) -> Result<Reply, ForwardError> {
         let stream = self.stream(node, rpc).ok_or(ForwardError::NotSent)?;
-        let remaining = call.deadline.saturating_duration_since(Instant::now());
+        let remaining = call.deadline.at().saturating_duration_since(Instant::now());
         // End the call early at the leader, which knows whether anything was proposed, so that its
         // response arrives before the deadline.
         let margin_max = Duration::from_millis(FORWARD_MARGIN_MAX_MS);
         let margin = (remaining * FORWARD_MARGIN_PERCENT / 100).min(margin_max);
         let remaining = remaining - margin;
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let forwarded = ForwardedCall {
             id: 0,
             operation: operations::number_of(call),
@@ -103,7 +104,9 @@ impl Forwarder {
                 .and_then(|c| c.ip.clone())
                 .or_else(|| call.client.map(|ip| ip.to_string()))
                 .unwrap_or_default(),
-            remaining_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
+            remaining_ms: ms(remaining),
+            extension_ms: ms(call.deadline.latest() - call.deadline.at()),
+            stall_timeout_ms: call.deadline.stall_timeout().map_or(0, ms),
             min_index: call.min_index,
             idempotency_key: call.idempotency_key.clone().unwrap_or_default(),
             traceparent: call.traceparent.as_ref().map(|t| t.as_str().to_owned()),
@@ -121,17 +124,18 @@ impl Forwarder {
             request: Bytes::copy_from_slice(&call.request),
             term: call.term,
             lost_after: call.lost_after,
-            wait_ms: call.wait_until.map(|until| {
-                let wait = until.saturating_duration_since(Instant::now());
-                u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
-            }),
+            wait_ms: call
+                .wait_until
+                .map(|until| ms(until.saturating_duration_since(Instant::now()))),
         };
         let if_orphaned: IfOrphaned = Box::new(move |response| {
             if let Ok(reply) = reply_of(response) {
                 if_orphaned(reply);
             }
         });
-        let response = stream.call(forwarded, call.deadline, Some(if_orphaned));
+        // Only the other node sees progress, so it ends a call that has stalled. If that node
+        // hangs, the keep-alive breaks the stream.
+        let response = stream.call(forwarded, call.deadline.latest(), Some(if_orphaned));
         let response = response.await?;
         reply_of(response)
     }

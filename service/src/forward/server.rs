@@ -20,6 +20,7 @@ use wire::headers::Consistency;
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
 use super::wire::forward_server::{Forward, ForwardServer};
 use crate::call::{Call, CallFailure, Caller, Reply};
+use crate::deadline::Deadline;
 use crate::delivery::OnUndelivered;
 use crate::dispatch::Dispatcher;
 use crate::limits;
@@ -245,7 +246,11 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         caller,
         client,
         forwarded: true,
-        deadline: Instant::now() + Duration::from_millis(remaining),
+        deadline: Deadline::extensible(
+            Instant::now() + Duration::from_millis(remaining),
+            Duration::from_millis(forwarded.stall_timeout_ms.min(DEADLINE_MAX_MS)),
+            forwarded.extension_ms,
+        ),
         timeout_given: true,
         wait_until: forwarded
             .wait_ms

@@ -1,5 +1,5 @@
-//! The leader's rare work that no statement waits for: repairs, schedules after a wrong clock, and
-//! the count of old bytes.
+//! The leader's rare work that no statement waits for: repairs, schedules after a wrong clock,
+//! the count of old bytes, and the index of old files.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use types::ids::{Term, WallTimeUs};
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
+use crate::files::index;
 use crate::limits::JOB_LOOK_INTERVAL_MS;
 
 /// Time after a jump of the clock in which schedules are examined, because transactions from before
@@ -33,6 +34,7 @@ impl JobService {
                     self.switch_zones().await,
                     self.repair().await,
                     self.count_some().await,
+                    self.index_files().await,
                 ] {
                     match result {
                         // Leave at least half of the time to other writes.
@@ -62,6 +64,22 @@ impl JobService {
     async fn repair(&self) -> Result<bool, CallFailure> {
         let is_upgraded = self.consensus.raft().supports(Feature::StaleIndexes);
         Ok(is_upgraded && self.propose_plan(Planner::next_repair).await?)
+    }
+
+    async fn index_files(&self) -> Result<bool, CallFailure> {
+        if !self.consensus.raft().supports(Feature::FileUses) {
+            return Ok(false);
+        }
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        let (view, term) = self.consensus.planning_view(deadline).await?;
+        let catalog = self.catalog.clone();
+        let planned = self.planned(move |_| Ok(index::next_step(&catalog, &*view.state)?));
+        let Some(mut envelope) = planned.await? else {
+            return Ok(false);
+        };
+        envelope.term = term;
+        self.consensus.propose(envelope, deadline).await?;
+        Ok(true)
     }
 
     /// Examines the schedules once in each term, and after a jump of the clock.

@@ -65,10 +65,10 @@ impl LiveService {
                 return Ok(Reply::json(&(), view.index)?);
             };
             let envelope = Envelope { term, ..write };
-            match consensus.propose(envelope, call.deadline).await? {
+            match consensus.propose(envelope, call.deadline.at()).await? {
                 (index, Outcome::Applied(_)) => return Ok(Reply::json(&(), index)?),
                 // Another subscriber was faster.
-                _ if Instant::now() < call.deadline => {}
+                _ if Instant::now() < call.deadline.at() => {}
                 _ => {
                     let message = "timed out while starting the change log of the table";
                     return Err(CallFailure::new(ErrorCode::DeadlineExceeded, message));

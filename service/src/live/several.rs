@@ -93,7 +93,7 @@ impl OpensStream for TablesStreamRequest {
             let message = format!("a stream must have 1 to {most} subscriptions, not {count}");
             return Err(Error::new(ErrorCode::InvalidInput, message));
         }
-        let (caller, deadline) = (context.call.caller()?, context.call.deadline);
+        let (caller, deadline) = (context.call.caller()?, context.call.deadline.at());
         let view = service.consensus.linearizable_view(deadline).await?;
         service.accounts.account(&*view.state, caller)??;
         let opening = |wanted: TableSubscription| {

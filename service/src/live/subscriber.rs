@@ -439,7 +439,7 @@ impl Subscriber {
     fn call(&self, body: Vec<u8>, deadline: Instant) -> Call {
         Call {
             caller: Some(self.caller.clone()),
-            deadline,
+            deadline: deadline.into(),
             ..Call::new(Follow::OPERATION, body.into())
         }
     }

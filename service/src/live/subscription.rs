@@ -71,7 +71,7 @@ impl OpensStream for SubscribeRequest {
     type Stream = Subscription;
 
     async fn open(self, service: &LiveService, context: CallContext<'_>) -> Result<Subscription> {
-        let deadline = context.call.deadline;
+        let deadline = context.call.deadline.at();
         let subscriber = Subscriber::new(service, &context, self.select, self.start)?;
         let view = service.consensus.linearizable_view(deadline).await?;
         Subscription::begin(subscriber, view, deadline).await

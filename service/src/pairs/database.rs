@@ -463,6 +463,18 @@ impl Database {
     }
 
     fn finish_job(&mut self, job: JobId) -> Checked<()> {
+        self.run_steps(job)?;
+        // A purge may wait for other jobs.
+        let running = self.running_jobs().unwrap();
+        if running.contains(&job) {
+            for id in running.into_iter().chain([job]) {
+                self.run_steps(id)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn run_steps(&mut self, job: JobId) -> Checked<()> {
         while let Some(step) = job_step(self, job).map_err(|failure| failure.to_string())? {
             if let Outcome::Rejected(rejection) = self.apply(step)? {
                 return Err(format!("job {job}: {rejection:?}"));

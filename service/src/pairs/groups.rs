@@ -80,7 +80,7 @@ groups! {
         Groups: RemoveIdleGroups;
         DeadLetters: TendGroups;
         ChangeLogs: Follow, TendLogs;
-        Files: BeginUploadPeriod, SweepFiles;
+        Files: BeginUploadPeriod, IndexFiles, SweepFiles;
     }
     without_records {
         Select, AdvisoryLocks, Explain, ExplainWrite, ShowNamespaces, ShowTables, Describe, Use,

@@ -64,6 +64,7 @@ pub enum Step {
     Follow,
     TendLogs,
     BeginUploadPeriod,
+    IndexFiles,
     SweepFiles,
 }
 
@@ -84,6 +85,7 @@ impl Step {
             "follow" => Step::Follow,
             "tend_logs" => Step::TendLogs,
             "begin_upload_period" => Step::BeginUploadPeriod,
+            "index_files" => Step::IndexFiles,
             "sweep_files" => Step::SweepFiles,
             other => panic!("there is no step {other}"),
         }

@@ -65,10 +65,8 @@ impl Step {
                 let (is_next, begins) = sql::uploads::begin_next(&*state)?;
                 Some(write(vec![is_next], vec![begins]))
             }
-            Step::SweepFiles => {
-                let (expectations, changes) = crate::files::first_sweep(catalog, state)?;
-                (!changes.is_empty()).then(|| write(expectations, changes))
-            }
+            Step::IndexFiles => crate::files::index::next_step(catalog, &*state)?,
+            Step::SweepFiles => crate::files::first_sweep(catalog, &state)?,
         })
     }
 }

@@ -59,7 +59,7 @@ pub(super) async fn keys(
     session: &StatementSession,
 ) -> Result<Vec<Option<AdvisoryKey>>> {
     let evaluation = cx.evaluation(at, state, session);
-    let evaluated = cx.service.evaluate(evaluation, cx.call.deadline);
+    let evaluated = cx.service.evaluate(evaluation, cx.call.deadline.at());
     match evaluated.await?.plan.answer {
         Answer::Rows(rows) => {
             let arguments = rows.rows.into_iter().next().unwrap_or_default();
@@ -80,7 +80,7 @@ pub(super) async fn call_all(
     keys: Vec<Option<AdvisoryKey>>,
     client: &Client,
 ) -> Result<Outcome> {
-    let (service, deadline) = (cx.service, cx.call.deadline);
+    let (service, deadline) = (cx.service, cx.call.deadline.at());
     let mut outcome = Outcome::default();
     for (call, key) in locks.calls.iter().zip(keys) {
         let function = call.function;

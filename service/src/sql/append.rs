@@ -79,7 +79,10 @@ impl Handler for Append {
         let now = service.consensus.raft().now().wall_time;
         let running = (service.activity).begin(call, &shown, &Trees::default(), now)?;
         // `Duet-Consistency: local` must not let a write pass with outdated rights.
-        let view = service.consensus.linearizable_view(call.deadline).await?;
+        let view = service
+            .consensus
+            .linearizable_view(call.deadline.at())
+            .await?;
         let index = view.index;
         let state = Arc::new(Definitions::new(view.state));
         let view = View { index, state };
@@ -131,7 +134,7 @@ impl<'a> Appending<'a> {
         response.linked = relay.linked().into_iter().map(hex).collect();
         let mut planned = Vec::with_capacity(writes.len());
         for (at, write) in writes.iter().enumerate() {
-            if Instant::now() >= self.call.deadline {
+            if Instant::now() >= self.call.deadline.at() {
                 return Err(too_late("the request timed out; nothing was changed"));
             }
             match self.is_durable(&write.table)? {
@@ -277,7 +280,9 @@ impl<'a> Appending<'a> {
 
     async fn parse(&self, text: &str) -> Result<Trees> {
         let user = &self.session.user.name;
-        self.service.parse(text, user, self.call.deadline).await
+        self.service
+            .parse(text, user, self.call.deadline.at())
+            .await
     }
 
     /// Plans a statement with this number of rows. A slow one runs on a thread of its own.
@@ -303,7 +308,7 @@ impl<'a> Appending<'a> {
             as_values: false,
             memory: Some(self.memory),
         };
-        let evaluated = self.service.evaluate(evaluation, self.call.deadline);
+        let evaluated = self.service.evaluate(evaluation, self.call.deadline.at());
         Ok(evaluated.await?.plan)
     }
 }

@@ -188,7 +188,7 @@ async fn consume_as(
         id: None,
         abandoned: Vec::new(),
     };
-    let (service, deadline) = (cx.service, cx.call.deadline);
+    let (service, deadline) = (cx.service, cx.call.deadline.at());
     let mut wait_until = service.topics.wait_until(cx.call, wanted.wait);
     let (mut failed, mut first_error) = (BTreeSet::new(), None);
     loop {

@@ -91,7 +91,7 @@ impl<'a> RequestContext<'a> {
             wire::headers::Consistency::Linearizable => self.fresh_from().await?,
         };
         let wanted = wanted.max(self.call.min_index).max(self.index);
-        consensus.view_at(wanted, self.call.deadline).await
+        consensus.view_at(wanted, self.call.deadline.at()).await
     }
 
     /// Returns the read index of this request, which is taken once.
@@ -102,7 +102,7 @@ impl<'a> RequestContext<'a> {
                 let index = self
                     .service
                     .consensus
-                    .read_index(self.call.deadline)
+                    .read_index(self.call.deadline.at())
                     .await?;
                 self.fresh_from = Some(index);
                 Ok(index)
@@ -131,7 +131,7 @@ impl<'a> RequestContext<'a> {
     /// are lost in that case.
     pub async fn latest(&self, term: Term) -> Result<View, CallFailure> {
         let consensus = &self.service.consensus;
-        let view = consensus.linearizable_view(self.call.deadline).await?;
+        let view = consensus.linearizable_view(self.call.deadline.at()).await?;
         match consensus.planning_view_for(self.call).await? {
             (_, now) if now == term => Ok(view),
             _ => Err(CallFailure::NotLeader),
@@ -162,7 +162,10 @@ impl<'a> RequestContext<'a> {
             commands,
             idempotency: None,
         };
-        let proposed = self.service.consensus.propose(envelope, self.call.deadline);
+        let proposed = self
+            .service
+            .consensus
+            .propose(envelope, self.call.deadline.at());
         match proposed.await? {
             (_, Outcome::Rejected(Rejection::Refused { error, .. })) => Err(error.into()),
             _ => Ok(()),
@@ -205,7 +208,7 @@ impl<'a> RequestContext<'a> {
             as_values: self.takes_values(),
             ..self.evaluation(at, view.state, &session)
         };
-        let evaluated = self.service.evaluate(evaluation, self.call.deadline);
+        let evaluated = self.service.evaluate(evaluation, self.call.deadline.at());
         Ok(StatementResult::new(evaluated.await?.result, view.index))
     }
 

@@ -100,7 +100,10 @@ impl Handler for Describe {
         if let Some(id) = &call.session.transaction {
             let (_, term) = service.consensus.planning_view_for(call).await?;
             let user = &call.caller()?.user;
-            let mut held = service.open.hold(id, user, term, call.deadline).await?;
+            let mut held = service
+                .open
+                .hold(id, user, term, call.deadline.at())
+                .await?;
             let Some(Some(open)) = held.as_deref_mut() else {
                 return Err(service.open.not_open(id).into());
             };
@@ -116,13 +119,15 @@ impl Handler for Describe {
             }
         }
         let consensus = &service.consensus;
-        let view = consensus.view_at(call.min_index, call.deadline).await?;
+        let view = consensus
+            .view_at(call.min_index, call.deadline.at())
+            .await?;
         let error = match service.describe(&view, &view, &request, call).await {
             Ok(reply) => return Ok(reply),
             Err(error) => error,
         };
         // Another node may have created the table a moment ago. Try again with the latest state.
-        let latest = consensus.linearizable_view(call.deadline).await?;
+        let latest = consensus.linearizable_view(call.deadline.at()).await?;
         match latest.index > view.index {
             true => Ok(service.describe(&latest, &latest, &request, call).await?),
             false => Err(error.into()),
@@ -145,10 +150,15 @@ impl SqlService {
             ..BoundStatement::of_text(request.sql.clone())
         });
         let applicant = self
-            .admit(bound, Stage::Described, &call.caller()?.user, call.deadline)
+            .admit(
+                bound,
+                Stage::Described,
+                &call.caller()?.user,
+                call.deadline.at(),
+            )
             .await?;
         let statements = self
-            .parse(&request.sql, &call.caller()?.user, call.deadline)
+            .parse(&request.sql, &call.caller()?.user, call.deadline.at())
             .await?;
         let described = match &statements[..] {
             // The planner has no access to messages, so describe CONSUME here.
@@ -220,7 +230,7 @@ impl SqlService {
             return self.checked(described);
         }
         let user = &session.user.name;
-        let described = self.threads.run(user, call.deadline, describe());
+        let described = self.threads.run(user, call.deadline.at(), describe());
         self.checked(described.await?)
     }
 }

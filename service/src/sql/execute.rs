@@ -54,7 +54,7 @@ impl Handler for Sql {
             Some(_) => Stage::InTransaction,
             None => Stage::Bound,
         };
-        let (user, deadline) = (&context.call.caller()?.user, context.call.deadline);
+        let (user, deadline) = (&context.call.caller()?.user, context.call.deadline.at());
         let applicant = service
             .admit(Arc::clone(&request), stage, user, deadline)
             .await
@@ -211,7 +211,7 @@ impl SqlService {
             true => Texts::One(&request.text),
             false => Texts::Parts(&request.parts),
         };
-        self.parse_texts(texts, &call.caller()?.user, call.deadline)
+        self.parse_texts(texts, &call.caller()?.user, call.deadline.at())
             .await
     }
 

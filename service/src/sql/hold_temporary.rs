@@ -55,7 +55,7 @@ impl Handler for HoldTemporary {
         };
         sessions.keep(&view, &namespace, call)?;
         if request.has_ended {
-            sessions.end(&namespace, call.deadline).await?;
+            sessions.end(&namespace, call.deadline.at()).await?;
         }
         Ok(Reply::json(&TemporaryHeld { namespace }, 0)?)
     }

@@ -85,7 +85,7 @@ impl Handler for Inspect {
             None if unlisted => {
                 let view = service
                     .consensus
-                    .linearizable_view(context.call.deadline)
+                    .linearizable_view(context.call.deadline.at())
                     .await?;
                 let found = service.planning.allow_list.unlisted(&*view.state);
                 inspected.unlisted = service.checked(found)?;
@@ -160,7 +160,7 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
     // Serialization cannot fail, because this type has only plain fields.
     let body = serde_json::to_vec(&question.inspection).unwrap_or_default();
     let call = Call {
-        deadline: Instant::now() + Duration::from_millis(ACTIVITY_WAIT_MS),
+        deadline: (Instant::now() + Duration::from_millis(ACTIVITY_WAIT_MS)).into(),
         ..Call::new(Inspect::OPERATION, body.into())
     };
     let mut members = raft.member_addresses();

@@ -40,7 +40,7 @@ impl SqlService {
                 ip: None,
                 claims: None,
             }),
-            deadline: Instant::now() + Duration::from_millis(DEADLINE_MAX_MS),
+            deadline: (Instant::now() + Duration::from_millis(DEADLINE_MAX_MS)).into(),
             session: ClientSession {
                 time_zone: work.time_zone.clone(),
                 schemas: work.search_path.clone(),

@@ -33,7 +33,7 @@ impl SqlService {
     pub(crate) fn limit_deadline(&self, call: &mut Call) -> Result<()> {
         if self.statements_of_user(&call.caller()?.user)? == UserStatements::Listed {
             let latest = Instant::now() + Duration::from_millis(LISTED_DEADLINE_MAX_MS);
-            call.deadline = call.deadline.min(latest);
+            call.deadline = call.deadline.at().min(latest).into();
         }
         Ok(())
     }

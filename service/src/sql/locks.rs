@@ -133,7 +133,7 @@ struct Holder {
 /// Returns the time at which a wait for a lock ends, if it has begun at `since`.
 fn lock_deadline(call: &Call, since: Instant) -> Instant {
     let until = call.session.lock_timeout().map(|timeout| since + timeout);
-    until.map_or(call.deadline, |until| until.min(call.deadline))
+    until.map_or(call.deadline.at(), |until| until.min(call.deadline.at()))
 }
 
 impl Locks {
@@ -215,7 +215,7 @@ impl Locks {
         wanted: &Wanted,
     ) -> Result<()> {
         let until = lock_deadline(call, since);
-        if until == call.deadline {
+        if until == call.deadline.at() {
             return self.wait(client, wanted, until).await;
         }
         let waited = self.wait(client, wanted, until).await;

@@ -203,6 +203,11 @@ pub struct StatementSession {
 }
 
 impl StatementSession {
+    /// Returns the same state, whose reads count for this statement.
+    pub(super) fn counted(&self, state: Arc<dyn Snapshot>) -> Arc<dyn Snapshot> {
+        counted(state, &self.metrics, self.counts.as_ref())
+    }
+
     /// Plans a statement on `state`. The plan of a statement that only reads contains only its
     /// result.
     pub async fn plan(

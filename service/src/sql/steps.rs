@@ -89,7 +89,10 @@ pub(super) async fn count_reached(
     let state = service.consensus.local_view().state;
     // This may read thousands of messages.
     let count = async move { groups::reached(&*state, &notify) };
-    let count = service.threads.run(user, cx.call.deadline, count).await?;
+    let count = service
+        .threads
+        .run(user, cx.call.deadline.at(), count)
+        .await?;
     let count = service.consensus.stored(count)??;
     if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
         evaluated.plan = Plan::nothing(Answer::done(""));

@@ -88,7 +88,7 @@ impl SqlService {
         format: RowFormat,
         stop: BoxFuture<'static, ()>,
     ) -> Result<ResultStream> {
-        let rows_timeout = call.deadline.saturating_duration_since(Instant::now());
+        let rows_timeout = call.deadline.at().saturating_duration_since(Instant::now());
         let longest_ms = match self.statements_of_user(&call.caller()?.user)? {
             UserStatements::Listed => LISTED_DEADLINE_MAX_MS,
             UserStatements::Any | UserStatements::Log => RESULT_STREAM_MAX_MS,
@@ -111,9 +111,16 @@ impl SqlService {
             ..BoundStatement::of_text(text.clone())
         });
         let applicant = self
-            .admit(bound, Stage::Bound, &call.caller()?.user, call.deadline)
+            .admit(
+                bound,
+                Stage::Bound,
+                &call.caller()?.user,
+                call.deadline.at(),
+            )
             .await?;
-        let statements = self.parse(&text, &call.caller()?.user, call.deadline).await;
+        let statements = self
+            .parse(&text, &call.caller()?.user, call.deadline.at())
+            .await;
         let statements = statements?;
         streamable(call, &statements)?;
         let text = Arc::new(BoundStatement::of_text(text));
@@ -144,10 +151,12 @@ impl SqlService {
         let user = Arc::clone(&query.session.user);
         let work = query.run(self.consensus.clone(), sender);
         // `work` sends the result itself, so ignore what the thread returns.
-        let started = self.streams.start(&user.name, call.deadline, work, drop);
+        let started = self
+            .streams
+            .start(&user.name, call.deadline.at(), work, drop);
         let running = listed.with_threads(started).await?;
         let first = tokio::select! {
-            first = running.wait_for(call.deadline, made.recv()) => first,
+            first = running.wait_for(call.deadline.at(), made.recv()) => first,
             error = listed.cancelled() => Err(error),
         };
         let first = match first.map(|part| part.unwrap_or_else(unfinished)) {

@@ -147,7 +147,7 @@ impl TemporarySessions {
     /// Creates the namespace of a new session. Returns its name, and the log index from which on it
     /// exists.
     pub async fn begin(&self, call: &Call) -> Result<(String, LogIndex), CallFailure> {
-        let creating = tokio::time::timeout_at(call.deadline.into(), self.creating.lock());
+        let creating = tokio::time::timeout_at(call.deadline.at().into(), self.creating.lock());
         let _creating = creating.await.map_err(|_| {
             too_late("timed out while other sessions were creating their first temporary table")
         })?;
@@ -159,7 +159,7 @@ impl TemporarySessions {
                 self.planner
                     .create_temporary_namespace(&*view.state, view.index, user, now);
             let (name, plan) = self.consensus.planned(planned)?;
-            let applied = self.propose(plan, (term, user), call.deadline).await?;
+            let applied = self.propose(plan, (term, user), call.deadline.at()).await?;
             if let Some(index) = applied {
                 self.heard.lock().at.insert(name.clone(), Instant::now());
                 return Ok((name, index));

@@ -4,6 +4,7 @@ mod background;
 pub(super) mod changes;
 pub(super) mod contention;
 mod idempotency;
+mod large;
 mod prediction;
 mod relayed;
 pub(super) mod spills;
@@ -17,7 +18,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::FutureExt;
 use sql::statement::Isolation;
-use sql::{RowLock, Spill, Statement};
+use sql::{Rounds, RowLock, Spill, Statement};
 use storage::Snapshot;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation};
 use types::copies::remember;
@@ -28,12 +29,13 @@ use wire::results::{MessageRange, Receipt, ResultSet};
 
 use self::changes::UnitChanges;
 use self::contention::Turn;
+use self::large::Need;
 use self::prediction::{Conditions, Prediction};
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
-use super::{SqlService, rounds, steps};
+use super::{SqlService, steps};
 use crate::call::{CallFailure, json_bytes, key_reused};
 use crate::consensus::View;
 use crate::limits::REPLAN_MAX;
@@ -107,8 +109,8 @@ pub(super) struct Planned {
     whole_tables: Vec<TableId>,
     /// The expectations and commands that come first, and are on disk.
     spill: Option<Spill>,
-    /// The prefix of the rows that must be locked before the unit can be planned.
-    needs_lock: Option<Vec<u8>>,
+    /// Set if a large statement must be planned again, and in which way.
+    need: Option<Need>,
     /// Set if the unit was planned on a value that is only proposed.
     conditions: Option<Conditions>,
 }
@@ -154,7 +156,7 @@ impl Planned {
 
     /// Returns true if the results count only when apply has accepted one small envelope.
     fn is_plain_write(&self) -> bool {
-        let waits = self.job.or(self.waits_for).is_some() || self.needs_lock.is_some();
+        let waits = self.job.or(self.waits_for).is_some() || self.need.is_some();
         let relays = self.commands.iter().any(Command::is_relay);
         !self.commands.is_empty() && self.spill.is_none() && !waits && !relays
     }
@@ -182,6 +184,10 @@ pub(super) struct Committer<'c, 'a> {
     /// The unit's locks, if it has had to wait for other writers, and the time after which it waits
     /// no more.
     write_locks: Option<(OwnedLocks, Instant)>,
+    /// Number of the unit's plans that apply has rejected.
+    conflicts: u32,
+    /// True after [`Need::Job`].
+    wants_job: bool,
 }
 
 impl<'c, 'a> Committer<'c, 'a> {
@@ -191,6 +197,8 @@ impl<'c, 'a> Committer<'c, 'a> {
             next: None,
             claimed: None,
             write_locks: None,
+            conflicts: 0,
+            wants_job: false,
         }
     }
 
@@ -225,7 +233,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         }
         let service = self.cx.service;
         let mut turn = None;
-        let mut conflicts = 0;
+        (self.conflicts, self.wants_job) = (0, false);
         // After a wrong prediction, a writer keeps its turn until it commits, so it cannot starve.
         let mut may_predict = !unit.serializable;
         loop {
@@ -237,15 +245,18 @@ impl<'c, 'a> Committer<'c, 'a> {
                 Attempt::Outdated => continue,
                 Attempt::Contended { key } => key,
                 Attempt::Conflict { key } => {
-                    conflicts += 1;
+                    self.conflicts += 1;
                     key
                 }
             };
-            if conflicts > REPLAN_MAX {
+            if self.conflicts > REPLAN_MAX {
                 return Err((unit.last(), conflict().into()));
             }
             if turn.is_none() {
-                let next = service.contention.turn(key, self.cx.call.deadline).await;
+                let next = service
+                    .contention
+                    .turn(key, self.cx.call.deadline.at())
+                    .await;
                 turn = next.map_err(|error| (unit.last(), error.into()))?;
                 if let Some(turn) = &mut turn {
                     let version = service.consensus.raft().common_apply_version();
@@ -267,7 +278,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         let at_end = |failure: CallFailure| (last, failure);
         let service = self.cx.service;
         let predicted = match turn {
-            Some(turn) => turn.predict_or_wait(self.cx.call.deadline).await,
+            Some(turn) => turn.predict_or_wait(self.cx.call.deadline.at()).await,
             None => None,
         };
         let view = service.consensus.planning_view_for(self.cx.call).await;
@@ -283,10 +294,10 @@ impl<'c, 'a> Committer<'c, 'a> {
                 None => return Ok(Attempt::Outdated),
             },
         };
-        if let Some(prefix) = planned.as_mut().ok().and_then(|p| p.needs_lock.take()) {
+        if let Some(need) = planned.as_mut().ok().and_then(|p| p.need.take()) {
             *turn = None;
-            let locked = Box::pin(self.lock_prefix(prefix)).await;
-            return locked
+            let provided = Box::pin(self.provide(need)).await;
+            return provided
                 .map(|()| Attempt::Outdated)
                 .map_err(|e| at_end(e.into()));
         }
@@ -487,7 +498,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         self.cx
             .service
             .consensus
-            .view_at(from, self.cx.call.deadline)
+            .view_at(from, self.cx.call.deadline.at())
             .await?;
         Ok(false)
     }
@@ -532,7 +543,10 @@ impl<'c, 'a> Committer<'c, 'a> {
     ) -> Result<(), (usize, Error)> {
         let at_first = |error| (unit.first, error);
         let mut session = self.cx.session(view).map_err(at_first)?;
-        let (mut room, deadline) = (self.cx.room, self.cx.call.deadline);
+        if self.wants_job && matches!(session.rounds, Rounds::Possible) {
+            session.rounds = Rounds::GivenUp;
+        }
+        let (mut room, deadline) = (self.cx.room, self.cx.call.deadline.at());
         let transaction = unit.begin(Arc::clone(&view.state));
         let user = &self.cx.caller().map_err(at_first)?.user;
         let mut changes = UnitChanges::new(transaction, &self.cx.service.spills, user);
@@ -552,13 +566,14 @@ impl<'c, 'a> Committer<'c, 'a> {
             let evaluated = self.cx.service.evaluate(evaluation, deadline);
             let mut evaluated = evaluated.await.map_err(at_this)?;
             if let Some(first) = evaluated.plan.next_round.take() {
-                if unit.commits && first.prefix.as_ref().is_some_and(|of| !self.has_locked(of)) {
-                    planned.needs_lock = first.prefix;
-                    return Ok(());
-                }
-                let place = (at, unit.transaction);
-                let rounds = rounds::run(self.cx, place, *first, session.clone(), &mut changes);
-                evaluated = Box::pin(rounds).await.map_err(at_this)?;
+                let rounds = self.plan_rounds((unit, at), *first, session.clone(), &mut changes);
+                evaluated = match Box::pin(rounds).await.map_err(at_this)? {
+                    Ok(last) => last,
+                    Err(need) => {
+                        planned.need = Some(need);
+                        return Ok(());
+                    }
+                };
             } else if statement.notifies() {
                 let count = steps::count_reached(self.cx, at, &mut evaluated, unit.transaction);
                 Box::pin(count).await.map_err(at_this)?;
@@ -614,7 +629,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             let checked =
                 self.cx
                     .service
-                    .check_references(session, &state, due, self.cx.call.deadline);
+                    .check_references(session, &state, due, self.cx.call.deadline.at());
             if let Some(checked) = checked.await.map_err(at_last)? {
                 let pushed = self.cx.service.checked(transaction.push(checked.plan));
                 pushed.map_err(at_last)?;
@@ -650,7 +665,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         let results = (!planned.continues).then_some(&planned.results);
         let mut idempotency = results.and_then(|results| self.idempotency(results, last));
         if planned.job.is_some() {
-            let deadline = self.deadline_by_wall_clock();
+            let deadline = self.cx.service.jobs.by_wall_clock(&self.cx.call.deadline);
             if sql::attach_request(&mut commands, idempotency.as_ref(), deadline)? {
                 idempotency = None;
             }

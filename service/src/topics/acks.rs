@@ -241,7 +241,7 @@ impl TopicService {
             if let Some(replayed) = self.replay(call, &view)? {
                 return Ok((replayed, None));
             }
-            let topic = self.topic(topic, call.deadline).await?;
+            let topic = self.topic(topic, call.deadline.at()).await?;
             let envelope = Envelope {
                 staged: None,
                 request_id: Bytes::copy_from_slice(&call.request),

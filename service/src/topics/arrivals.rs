@@ -60,10 +60,10 @@ impl TopicService {
         let place = self.stream_place(&call)?;
         if call.min_index > 0 {
             self.consensus
-                .view_at(call.min_index, call.deadline)
+                .view_at(call.min_index, call.deadline.at())
                 .await?;
         }
-        let topic = self.topic(name, call.deadline).await?;
+        let topic = self.topic(name, call.deadline.at()).await?;
         let mut arrivals = Arrivals {
             service: self.clone(),
             call,
@@ -90,7 +90,7 @@ impl Arrivals {
                 self.seen = count;
                 // The deadline of the first call has passed, so set a new one.
                 let timeout = Duration::from_millis(DEADLINE_DEFAULT_MS);
-                self.call.deadline = Instant::now() + timeout;
+                self.call.deadline = (Instant::now() + timeout).into();
                 self.service.check_consumer(&self.call, &self.name).await?;
                 return Ok(());
             }

@@ -48,7 +48,7 @@ impl Handler for Claim {
         topics.abandon(&request.abandoned, call).await?;
         let wait_until = call.wait_until.unwrap_or_else(Instant::now);
         let claimed = topics
-            .claim_at_leader(&request, call.caller()?, wait_until, call.deadline)
+            .claim_at_leader(&request, call.caller()?, wait_until, call.deadline.at())
             .await?;
         Ok(claimed.into_reply()?)
     }

@@ -158,7 +158,7 @@ impl TopicService {
     /// Returns the end of a wait of this length, within the server's limit and the deadline.
     pub fn wait_until(&self, call: &Call, wait: Duration) -> Instant {
         let now = Instant::now();
-        let left = call.deadline.saturating_duration_since(now);
+        let left = call.deadline.at().saturating_duration_since(now);
         now + wait
             .min(self.long_poll_max)
             .min(left.saturating_sub(RESPONSE_MARGIN))
@@ -218,7 +218,7 @@ impl TopicService {
     ) -> Result<Reply<Deliveries>> {
         if call.min_index > 0 {
             self.consensus
-                .view_at(call.min_index, call.deadline)
+                .view_at(call.min_index, call.deadline.at())
                 .await?;
         }
         let read = ReadRequest {
@@ -255,7 +255,10 @@ impl TopicService {
             return Reply::json(&body, reply.index);
         };
         let lease = granted.leases.first().ok_or_else(|| odd(&"no lease"))?;
-        let view = self.consensus.view_at(reply.index, call.deadline).await?;
+        let view = self
+            .consensus
+            .view_at(reply.index, call.deadline.at())
+            .await?;
         let topic = self.topic_by_id(&view, lease.topic_id, &request.topic_id)?;
         let (index, form) = (view.index, (format, max_bytes(request.max_bytes)));
         // If the task failed, nothing was released.
@@ -411,9 +414,9 @@ fn settle_wait(call: &mut Call, request: &ConsumeRequest, most: Duration, now: I
     let wait = asked.min(most);
     if !call.timeout_given {
         let margin = Duration::from_millis(LONG_POLL_MARGIN_MS);
-        call.deadline = call.deadline.max(now + wait + margin);
+        call.deadline = call.deadline.at().max(now + wait + margin).into();
     }
-    let until_deadline = call.deadline.saturating_duration_since(now);
+    let until_deadline = call.deadline.at().saturating_duration_since(now);
     let wait = wait.min(until_deadline.saturating_sub(RESPONSE_MARGIN));
     call.wait_until = Some(now + wait);
 }
@@ -484,7 +487,7 @@ mod tests {
     ) -> (u128, u128) {
         let now = Instant::now();
         let mut call = Call::new(Consume::OPERATION, bytes::Bytes::new());
-        call.deadline = now + Duration::from_millis(DEADLINE_DEFAULT_MS);
+        call.deadline = (now + Duration::from_millis(DEADLINE_DEFAULT_MS)).into();
         change(&mut call, now);
         let request = ConsumeRequest {
             timeout_seconds,
@@ -492,7 +495,7 @@ mod tests {
         };
         settle_wait(&mut call, &request, Duration::from_secs(most_seconds), now);
         let wait = call.wait_until.expect("it is set") - now;
-        (wait.as_millis(), (call.deadline - now).as_millis())
+        (wait.as_millis(), (call.deadline.at() - now).as_millis())
     }
 
     #[test]
@@ -516,8 +519,8 @@ mod tests {
 
     #[test]
     fn a_requested_deadline_is_not_extended() {
-        let named = |call: &mut Call, now| {
-            call.deadline = now + Duration::from_secs(3);
+        let named = |call: &mut Call, now: Instant| {
+            call.deadline = (now + Duration::from_secs(3)).into();
             call.timeout_given = true;
         };
         assert_eq!(settled(60, Some(45), named), (2_900, 3_000));

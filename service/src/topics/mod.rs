@@ -128,7 +128,7 @@ impl TopicService {
         let caller = call.caller()?;
         let account = self
             .accounts
-            .consumer(caller, Some(topic), false, call.deadline);
+            .consumer(caller, Some(topic), false, call.deadline.at());
         account.await.map(|_| ())
     }
 

@@ -71,11 +71,15 @@ impl TopicService {
             _ => None,
         };
         let Some((topic, claim)) = added else {
-            let proposed = self.consensus.propose_after(spill, envelope, call.deadline);
+            let proposed = self
+                .consensus
+                .propose_after(spill, envelope, call.deadline.at());
             let (index, outcome) = proposed.await?;
             return Ok((index, outcome, None));
         };
-        let (index, outcome, won) = self.propose_claim(&claim, envelope, call.deadline).await?;
+        let (index, outcome, won) = self
+            .propose_claim(&claim, envelope, call.deadline.at())
+            .await?;
         // If the caller may not see the messages, its next consume says so.
         let claimed = won
             .zip(next)

@@ -74,7 +74,7 @@ impl TopicService {
     /// Waits for messages and returns them. An empty result, an offset out of range or a missing
     /// topic is reported only from a snapshot that is as fresh as the request requires.
     pub async fn read(&self, request: &ReadRequest, call: &Call) -> Result<Reading> {
-        let (caller, deadline) = (call.caller()?, call.deadline);
+        let (caller, deadline) = (call.caller()?, call.deadline.at());
         let search_until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         let wait_until = deadline.min(request.wait_until);
         let mut changes = None;

@@ -47,7 +47,7 @@ impl Handler for Release {
         let call = context.call;
         let (_, term) = topics.consensus.planning_view_for(call).await?;
         let actor = &call.caller()?.user;
-        let released = topics.propose_release((lease, None), term, actor, call.deadline);
+        let released = topics.propose_release((lease, None), term, actor, call.deadline.at());
         Ok(Reply::json(&Released {}, released.await?)?)
     }
 }
@@ -83,7 +83,7 @@ impl LeaseReturn {
             };
             let call = Call {
                 caller,
-                deadline: Instant::now() + GIVE_BACK_TIMEOUT,
+                deadline: (Instant::now() + GIVE_BACK_TIMEOUT).into(),
                 ..Call::new(Release::OPERATION, body.into())
             };
             let status = match calls.serve(call).await {

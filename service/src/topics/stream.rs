@@ -104,7 +104,7 @@ impl TopicService {
         let place = self.stream_place(&call)?;
         if call.min_index > 0 {
             self.consensus
-                .view_at(call.min_index, call.deadline)
+                .view_at(call.min_index, call.deadline.at())
                 .await?;
         }
         let mut first = ReadRequest {
@@ -119,7 +119,7 @@ impl TopicService {
         let foundings = foundings(&*self.consensus.local_view().state);
         let foundings = self.consensus.stored(foundings)?;
         let (reading, topic_in_ids) = loop {
-            let topic = self.topic(&first.topic, call.deadline).await?;
+            let topic = self.topic(&first.topic, call.deadline.at()).await?;
             let in_ids = self.topic_in_ids(&topic)?;
             if let Some(last) = request.last_event {
                 let resumption = last.next(in_ids, &foundings);

@@ -1,15 +1,15 @@
 //! The progress of a statement that is too large for one plan, and so runs in rounds.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use storage::Snapshot;
+use storage::{KeyRange, Snapshot};
 use types::ids::JobId;
 
 use crate::answer::Answer;
 
 /// A part of a statement. Each round changes the next rows, in the order of their keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// The prefix of the keys of all rows that the statement can change, which the caller
     /// should lock. None if policies hide rows of other users under that prefix.
@@ -24,6 +24,10 @@ pub struct Round {
     pub pass: Pass,
     /// The place of EXECUTE AS EVERY USER among the owners.
     pub owners: Option<Progress>,
+    /// The sorted ranges of keys in which the statement's rows are. The first round finds them.
+    pub ranges: Arc<OnceLock<Vec<KeyRange>>>,
+    /// True if a background job can run the statement instead, see [`Rounds::GivenUp`].
+    pub replaces_job: bool,
 }
 
 /// The progress of EXECUTE AS EVERY USER.
@@ -63,9 +67,10 @@ pub struct OwnersStep {
 ///
 /// An UPDATE such as `SET position = position + 1` can need a unique key that a row of a later
 /// round still has. From that round on, it passes over the rows twice.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Pass {
     /// Changes the rows.
+    #[default]
     Change,
     /// Removes the unique keys that the rows give up.
     Release {
@@ -84,6 +89,8 @@ pub enum Rounds {
     Possible,
     /// It can, and should do so instead of a background job that copies rows.
     OnFullDisks,
+    /// It has given up rounds that replace a job, and wants that job.
+    GivenUp,
     /// It does, and wants the plan of this round.
     Running {
         /// The state before the statement, in which all rounds find their rows.
@@ -98,6 +105,7 @@ impl fmt::Debug for Rounds {
         match self {
             Rounds::Possible => f.write_str("Possible"),
             Rounds::OnFullDisks => f.write_str("OnFullDisks"),
+            Rounds::GivenUp => f.write_str("GivenUp"),
             Rounds::Running { round, .. } => round.fmt(f),
         }
     }

@@ -81,10 +81,9 @@ pub fn current_period(read: &dyn Read) -> storage::Result<UploadPeriod> {
     Ok(last(read, 0)?.1.max(last(read, 1)?.1))
 }
 
-/// Returns true if the upload period has ended. After that, a file of the period that no row refers
-/// to stays unused. Returns false if this node has not applied the beginning of the period yet.
-pub fn has_ended(read: &dyn Read, period: UploadPeriod) -> storage::Result<bool> {
-    Ok(last(read, period)?.1 > period)
+/// Returns the first upload period that has not ended. Earlier periods get no new files.
+pub fn first_open(read: &dyn Read) -> storage::Result<UploadPeriod> {
+    Ok(last(read, 0)?.1.min(last(read, 1)?.1))
 }
 
 /// Returns the expectation that a period is still open when the plan is applied. Returns `None` if
@@ -174,8 +173,7 @@ mod tests {
             assert_eq!(current_period(&*state).unwrap(), current);
             let open = (0..9).filter(|period| expect_open(&*state, *period).unwrap().is_some());
             assert_eq!(open.collect::<Vec<_>>(), [current - 1, current]);
-            let ended = (0..9).filter(|period| has_ended(&*state, *period).unwrap());
-            assert_eq!(ended.count(), usize::try_from(current - 1).unwrap());
+            assert_eq!(first_open(&*state).unwrap(), current - 1);
             begin(&engine, u64::from(current));
         }
     }

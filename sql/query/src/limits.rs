@@ -64,3 +64,7 @@ pub const FIRST_ROWS_MAX: usize = 20_000;
 /// Maximum number of rows of a join that each get their own range or limit. Beyond: the join looks
 /// up only equal values.
 pub const OUTER_ROWS_MAX: usize = 10_000;
+
+/// Size of the rows that stay, up to which a DELETE of nearly all rows may copy them in a job.
+/// Beyond: it first tries to run as a transaction.
+pub const REMAINDER_MAX_BYTES: usize = 64 << 20;

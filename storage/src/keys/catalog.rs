@@ -251,25 +251,45 @@ pub fn user_type_prefix(namespace: NamespaceId) -> Vec<u8> {
 
 /// The key of a file's record.
 pub fn file(id: FileId) -> Vec<u8> {
-    let mut key = Kind::File.prefix();
-    key.extend_from_slice(&id.period.to_be_bytes());
-    key.extend_from_slice(&id.number);
-    key
+    of_file(Kind::File, id, &[])
 }
 
 /// Returns the id of a file from its key.
 pub fn split_file(key: &[u8]) -> Result<FileId, MalformedKey> {
-    let mut rest = key
-        .strip_prefix(Kind::File.prefix().as_slice())
-        .ok_or(MalformedKey)?;
+    match split_of_file(Kind::File, key)? {
+        (id, []) => Ok(id),
+        _ => Err(MalformedKey),
+    }
+}
+
+/// The key of a use of a file by the row or message with the key `holder`. An empty `holder` gives
+/// the prefix of all uses of the file.
+pub fn file_use(id: FileId, holder: &[u8]) -> Vec<u8> {
+    of_file(Kind::FileUse, id, holder)
+}
+
+/// Returns the arguments of [`file_use`].
+pub fn split_file_use(key: &[u8]) -> Result<(FileId, &[u8]), MalformedKey> {
+    split_of_file(Kind::FileUse, key)
+}
+
+fn of_file(kind: Kind, id: FileId, rest: &[u8]) -> Vec<u8> {
+    [
+        &kind.prefix()[..],
+        &id.period.to_be_bytes(),
+        &id.number,
+        rest,
+    ]
+    .concat()
+}
+
+fn split_of_file(kind: Kind, key: &[u8]) -> Result<(FileId, &[u8]), MalformedKey> {
+    let mut rest = key.strip_prefix(&kind.prefix()[..]).ok_or(MalformedKey)?;
     let id = FileId {
         period: take_u32(&mut rest)?,
         number: take_fixed(&mut rest)?,
     };
-    match rest {
-        [] => Ok(id),
-        _ => Err(MalformedKey),
-    }
+    Ok((id, rest))
 }
 
 /// The key of the privileges that a grantee has on an object.

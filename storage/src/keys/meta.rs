@@ -56,6 +56,12 @@ pub fn repaired() -> Vec<u8> {
 /// A position of that search after all keys.
 pub const ALL_REPAIRED: &[u8] = &[0xff];
 
+/// The key of the [position](crate::file_uses::position) of the index of files. Its value is a
+/// version, followed by that position.
+pub fn indexed_files() -> Vec<u8> {
+    named("indexed_files")
+}
+
 /// The key of the version of the time zone database that the cluster uses. Its value is a version,
 /// followed by a name such as `2026f`. It is absent while the cluster uses 2025b.
 pub fn time_zones() -> Vec<u8> {

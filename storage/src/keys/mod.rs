@@ -60,6 +60,7 @@
 //! | UserSettings | 54 | name | version, JSON |
 //! | LastDrop | 55 | SHA-256 of a user name (32 bytes) | version |
 //! | Delivery | 56 | topic id, group, see [`history`] | `types::history::Delivery`, or empty |
+//! | FileUse | 57 | upload period (u32), number (16 bytes), key of a row or message | version |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -205,6 +206,8 @@ pub enum Kind {
     LastDrop = 55,
     /// The history of the deliveries of groups with options, and its indexes.
     Delivery = 56,
+    /// The rows and messages that use a file, or did so since the last sweep.
+    FileUse = 57,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -221,7 +224,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 54] = [
+    pub const ALL: [Kind; 55] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -276,6 +279,7 @@ impl Kind {
         Kind::UserSettings,
         Kind::LastDrop,
         Kind::Delivery,
+        Kind::FileUse,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.

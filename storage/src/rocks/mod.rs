@@ -15,6 +15,7 @@ mod options;
 mod scan;
 mod snapshot;
 mod steps;
+mod tables;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -29,6 +30,7 @@ use types::limits::STATE_BLOCK_CACHE_BYTES;
 use self::copies::Copies;
 use self::deleted::DeletedRanges;
 use self::errors::{database_error, open_error};
+pub use self::options::open_files_max;
 pub use self::scan::continue_scan;
 use self::scan::{Pairs, Source};
 pub use self::steps::count_deleted_keys_read;
@@ -106,6 +108,7 @@ impl RocksEngine {
         let families = options::families(role, cache_bytes);
         let db = DB::open_cf_descriptors(&options::database(role), dir, families)
             .map_err(|e| open_error(dir, &e))?;
+        tables::check_sizes(&db, dir)?;
         let mut database = Database {
             db,
             copies: None,

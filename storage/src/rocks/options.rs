@@ -4,19 +4,25 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
     DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
+use rustix::process::{Resource, getrlimit};
 use types::planted::{self, Bug};
 
 use super::Role;
 use crate::keys::Family;
 use crate::limits::{
-    LOG_MEMTABLE_BYTES, LOG_RESERVED_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
-    STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
+    DESCRIPTOR_PARTS_PER_LOG, DESCRIPTOR_PARTS_PER_STATE, LOG_MEMTABLE_BYTES, LOG_RESERVED_BYTES,
+    MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES, STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES,
+    STORAGE_SYNC_BYTES,
 };
 
 const KIB: usize = 1024;
 /// Bits per key of the Bloom filters. With 10 bits, about 1 % of the lookups of missing keys read a
 /// file unnecessarily.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
+/// Smallest number of files in a shard of RocksDB's cache of open files.
+const SHARD_FILES: i32 = 64;
+/// RocksDB's default for the number of these shards, as a power of two.
+const SHARD_BITS_MAX: i32 = 6;
 
 /// The options of the whole database.
 pub(super) fn database(role: Role) -> Options {
@@ -24,6 +30,7 @@ pub(super) fn database(role: Role) -> Options {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
+    limit_open_files(&mut options, role);
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(STORAGE_SYNC_BYTES);
     // RocksDB writes text logs about its own work. Keep only a few small ones.
@@ -53,6 +60,30 @@ pub(super) fn database(role: Role) -> Options {
         Role::Scratch => {}
     }
     options
+}
+
+/// Returns the number of files that the databases of a node keep open, if the process may have
+/// `limit` file descriptors.
+pub fn open_files_max(limit: u64) -> u64 {
+    share(Role::State, limit) + share(Role::Log, limit) + share(Role::Scratch, limit)
+}
+
+fn share(role: Role, limit: u64) -> u64 {
+    match role {
+        Role::State => limit / DESCRIPTOR_PARTS_PER_STATE,
+        Role::Log | Role::Scratch => limit / DESCRIPTOR_PARTS_PER_LOG,
+    }
+}
+
+/// Limits the open files to a share of the process's limit. With any limit, RocksDB also opens only
+/// a few dozen files at its start, so that a snapshot can open its copy of the state cheaply.
+fn limit_open_files(options: &mut Options, role: Role) {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let files = i32::try_from(share(role, limit)).unwrap_or(i32::MAX);
+    options.set_max_open_files(files);
+    // Each shard rounds its share up, so many shards would exceed a small limit.
+    let shard_bits = (files / SHARD_FILES).max(1).ilog2().cast_signed();
+    options.set_table_cache_num_shard_bits(shard_bits.min(SHARD_BITS_MAX));
 }
 
 /// The column families and their options.

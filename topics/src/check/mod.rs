@@ -63,7 +63,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
         | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Cron | CronTime
         | Idempotency | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes
-        | ByteLimit | LastDrop => {
+        | ByteLimit | LastDrop | FileUse => {
             return None;
         }
     })

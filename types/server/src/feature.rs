@@ -199,4 +199,6 @@ features! {
     AllowList = 13,
     /// The jobs of EXECUTE AS EVERY USER.
     EveryUser = 13,
+    /// The index of the uses of files, and the subdirectories for their chunks.
+    FileUses = 13,
 }

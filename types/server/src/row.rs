@@ -135,19 +135,26 @@ pub fn decode_columns(
     Ok(())
 }
 
-/// Returns the size of the files that the cells of a row describe, in bytes.
-pub fn file_bytes(row: &[u8]) -> Result<u64, MalformedRow> {
+/// Returns the cells of a row that describe a file, with their columns.
+pub fn files(row: &[u8]) -> Result<Vec<(ColumnId, FileReference)>, MalformedRow> {
     let mut rest = row.get(4..).ok_or(MalformedRow)?;
-    let mut bytes = 0_u64;
+    let mut files = Vec::new();
     while !rest.is_empty() {
-        take_varint(&mut rest)?;
-        if rest.first() != Some(&tag::FILE) {
+        let column = take_varint(&mut rest)?;
+        if !matches!(rest, [tag::FILE, ..]) {
             skip_value(&mut rest)?;
         } else if let Value::File(cell) = take_value(&mut rest)? {
-            bytes = bytes.saturating_add(FileReference::parse(&cell).map_or(0, |file| file.size));
+            let column = ColumnId::try_from(column).map_err(|_| MalformedRow)?;
+            files.extend(FileReference::parse(&cell).map(|file| (column, file)));
         }
     }
-    Ok(bytes)
+    Ok(files)
+}
+
+/// Returns the size of the files that the cells of a row describe, in bytes.
+pub fn file_bytes(row: &[u8]) -> Result<u64, MalformedRow> {
+    let sizes = files(row)?.into_iter().map(|(_, file)| file.size);
+    Ok(sizes.fold(0, u64::saturating_add))
 }
 
 /// Encodes a single field, for `schema::Column::missing`.

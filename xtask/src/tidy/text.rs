@@ -28,18 +28,18 @@ const NOT_IN_APPLY: &[&str] = &[
 /// The only module that reads stored rows for the SQL layer.
 const ROW_READER: &str = "sql/query/src/tables/row_reader.rs";
 /// Names that lead to the values of stored rows past a caller's `RowAccess`, each with the starts
-/// of the other paths that may use it. `rewrite.rs` decodes parameters, and the sweep ids of files.
+/// of the other paths that may use it. `rewrite.rs` decodes parameters.
 const ROW_DOORS: &[(&str, &[&str])] = &[
-    ("row::decode", &["sql/src/plan/jobs/rewrite.rs", SWEEP]),
-    ("decode_columns", &[SWEEP]),
-    ("row::{", &[SWEEP]),
+    ("row::decode", &["sql/src/plan/jobs/rewrite.rs"]),
+    ("decode_columns", &[]),
+    ("row::{", &[]),
+    ("row::files", &["service/src/files/uses.rs"]),
     ("row::*", &[]),
     ("types::row as", &[]),
     ("take_value", &[]),
     ("row_of_entry", &[]),
     ("SystemReason::", &["sql/src/", "node/src/cli/backup/"]),
 ];
-const SWEEP: &str = "service/src/files/sweep.rs";
 
 pub fn check(file: &File) -> Vec<Finding> {
     let mut findings = Vec::new();

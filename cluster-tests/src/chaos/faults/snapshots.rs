@@ -1,8 +1,8 @@
 //! F11 and F12: a node lacks log entries that the others have already deleted, so it needs a
 //! snapshot. F11 also kills a node or changes a byte during the transfer.
 
-use std::fs::{self, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::fs::{self, File, OpenOptions};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -59,12 +59,14 @@ const COUNTED_MAX: Duration = Duration::from_secs(5);
 const MOMENTS_MS: usize = 80;
 /// Interval between two checks of a directory or a log file.
 const LOOK: Duration = Duration::from_millis(1);
-/// Log message at the start of a transfer, with the directory and the size.
+/// Log message at the start of a transfer.
 const RECEIVING: &str = "receiving a snapshot";
 /// Log message at the end of a transfer.
 const RECEIVED: &str = "received a snapshot";
 /// Number of attempts to change a byte before the transfer is complete.
 const TRIES: usize = 5;
+/// Directory of the files that a node has received.
+const INCOMING: &str = "new-incoming";
 /// File with the record of a complete snapshot.
 const MANIFEST: &str = "SNAPSHOT";
 
@@ -105,30 +107,28 @@ async fn kill_sender(cluster: &mut Cluster, step: &Step) -> Seen {
     catch_up(cluster, away, 1).await
 }
 
-/// F11: changes a byte of the received snapshot. The node must detect this and receive the snapshot
-/// again. If a transfer completes first, another one is tried.
+/// F11: kills the node during the transfer, and changes a byte of a file that it has kept. The node
+/// must not use that file. If a transfer completes first, another one is tried.
 async fn corrupt(cluster: &mut Cluster, step: &Step) -> Seen {
     for _ in 0..TRIES {
         let away = leave_behind(cluster, step).await;
         let log = cluster.nodes()[away].log();
-        let refusals = || count(&log, "snapshot transfer failed");
-        let (before, whole) = (refusals(), count(&log, RECEIVED));
+        let whole = count(&log, RECEIVED);
+        let incoming = snapshots_of(cluster, away).join(INCOMING);
         begin(cluster, away).await;
-        let node = &cluster.nodes()[away];
-        let changed = look(|| {
-            node.pause();
-            let changed = coming(&log).and_then(|coming| change_a_byte(&coming, step));
-            node.resume();
-            let too_late = || (count(&log, RECEIVED) > whole).then_some(None);
-            changed.map(Some).or_else(too_late)
-        })
-        .await;
-        let mut seen = catch_up(cluster, away, 1).await;
-        if let Some(file) = changed.flatten() {
-            if refusals() == before {
-                let file = file.display();
+        // The first file is complete when the second one has begun.
+        look(|| (new_files(&incoming).len() > 1 || count(&log, RECEIVED) > whole).then_some(()))
+            .await;
+        cluster.nodes_mut()[away].kill9();
+        let first = new_files(&incoming).into_iter().min();
+        let changed = first.and_then(|path| Some((change_a_byte(&path, step)?, path)));
+        cluster.nodes_mut()[away].spawn(&[]);
+        let mut seen = catch_up(cluster, away, changed.is_some().into()).await;
+        if let Some((file, path)) = changed {
+            if file.metadata().is_ok_and(|file| file.nlink() > 0) {
+                let path = path.display();
                 seen.violations.push(format!(
-                    "a byte of {file} was changed during the transfer, and the node did not notice"
+                    "a byte of {path} was changed during the transfer, and the node has kept it"
                 ));
             }
             return seen;
@@ -255,48 +255,24 @@ fn unfinished(snapshots: &Path) -> Option<PathBuf> {
     let mut paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
     paths.find(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.starts_with("new-") && !path.join(MANIFEST).exists()
+        name.starts_with("new-") && name != INCOMING && !path.join(MANIFEST).exists()
     })
 }
 
-/// A snapshot that is being transferred.
-struct Coming {
-    directory: PathBuf,
-    bytes: u64,
+/// Returns the received files that have content, and that no snapshot or state shares.
+fn new_files(incoming: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(incoming).into_iter().flatten().flatten();
+    let is_new = |file: fs::Metadata| file.len() > 0 && file.nlink() == 1;
+    let new = entries.filter(|entry| entry.metadata().is_ok_and(is_new));
+    new.map(|entry| entry.path()).collect()
 }
 
-/// Finds the snapshot that the node is receiving. It uses the log, because the node may also be
-/// taking a snapshot itself.
-fn coming(log: &Path) -> Option<Coming> {
-    let text = fs::read_to_string(log).ok()?;
-    let mut said = text.lines().filter(|line| line.contains(RECEIVING));
-    let said: serde_json::Value = serde_json::from_str(said.next_back()?).ok()?;
-    Some(Coming {
-        directory: said["directory"].as_str()?.into(),
-        bytes: said["bytes"].as_u64()?,
-    })
-}
-
-/// Changes a byte in a file of a snapshot that is being received, and returns the file. Returns
-/// none once the last part has arrived, because the receiver may no longer notice a change then.
-fn change_a_byte(coming: &Coming, step: &Step) -> Option<PathBuf> {
-    let entries = fs::read_dir(&coming.directory).ok()?;
-    let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    let mut files: Vec<(PathBuf, u64)> = paths
-        .filter_map(|path| Some((fs::metadata(&path).ok()?.len(), path)))
-        .filter(|(size, _)| *size > 0)
-        .map(|(size, path)| (path, size))
-        .collect();
-    files.sort();
-    let came: u64 = files.iter().map(|(_, size)| size).sum();
-    if came >= coming.bytes {
-        return None;
-    }
-    let (path, _) = files.get(step.pick(files.len().max(1)))?.clone();
-    let file = OpenOptions::new().read(true).write(true).open(&path).ok()?;
+/// Changes a byte in a file that is not empty, and returns the open file.
+fn change_a_byte(path: &Path, step: &Step) -> Option<File> {
+    let file = OpenOptions::new().read(true).write(true).open(path).ok()?;
     let (size, mut byte) = (file.metadata().ok()?.len(), [0]);
     let at = u64::from(step.choice) % size;
     file.read_exact_at(&mut byte, at).ok()?;
     file.write_all_at(&[!byte[0]], at).ok()?;
-    Some(path)
+    Some(file)
 }

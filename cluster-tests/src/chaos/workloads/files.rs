@@ -350,8 +350,7 @@ async fn leftover(cluster: &Cluster, root: &User) -> Vec<String> {
         let needed = parts(&rows(cluster, root).await);
         let nodes = cluster.nodes().iter();
         let present: Vec<usize> = nodes
-            .map(|node| std::fs::read_dir(node.data_dir().join("files")))
-            .map(|parts| parts.map_or(0, Iterator::count))
+            .map(|node| crate::chunks::stored(&node.data_dir()).len())
             .collect();
         if present.iter().all(|count| *count == needed) {
             return Vec::new();

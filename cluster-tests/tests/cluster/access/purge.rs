@@ -155,6 +155,29 @@ async fn a_backup_after_a_purge_has_none_of_the_users_text() {
 }
 
 #[tokio::test]
+async fn purges_at_the_same_time_erase_the_messages_of_exactly_their_users() {
+    let own = Own::new().await;
+    own.given(&[
+        "CREATE USER TABLE {ns}.t (body TEXT)",
+        "CREATE TOPIC {ns}.asked",
+        "ALTER TOPIC {ns}.asked ADD SOURCE {ns}.t ON INSERT",
+    ])
+    .await;
+    // Each name is a part of the next one.
+    let names = ["x", "xx", "xxx", "xxxx", "xxxxx"].map(|end| format!("{}_{end}", own.ns));
+    for (name, rows) in names.iter().zip([150, 150, 150, 150, 1]) {
+        let insert =
+            format!("INSERT INTO {{ns}}.t SELECT '{name}' FROM generate_series(1, {rows})");
+        own.given(&[&format!("EXECUTE AS USER '{name}' ({insert})")])
+            .await;
+    }
+    let purge = async |name: &String| own.root.ok(&format!("DROP USER {name} PURGE")).await;
+    futures::future::join_all(names[..4].iter().map(purge)).await;
+    let left = consume(&own.root, &own.name("asked"), None, 100).await.1;
+    assert_eq!(left, json!([names[4]]));
+}
+
+#[tokio::test]
 async fn a_write_that_began_before_the_purge_of_a_name_without_an_account_fails() {
     let own = Own::new().await;
     own.given(&["CREATE USER TABLE {ns}.t (id INT PRIMARY KEY)"])

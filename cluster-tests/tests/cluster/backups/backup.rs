@@ -191,7 +191,8 @@ async fn a_backup_has_all_files_of_rows_or_is_refused() {
     let file = path("d.t", &cell(&root, "d.t", 0).await);
     let file = file.strip_prefix("/v1/files/d/t/").unwrap();
     let part = lost.file_name().unwrap().to_str().unwrap();
-    let said = refused(&cluster, &backup, 1, &[part, file]).await;
+    let whole = [&backup[..], &["--verify-all"]].concat();
+    let said = refused(&cluster, &whole, 1, &[part, file]).await;
     assert!(!said.contains("trying again"), "{said}");
 }
 

@@ -2,6 +2,7 @@
 
 mod backup;
 mod backup_faults;
+mod large_backups;
 mod restored_rows;
 pub mod restored_tables;
 mod scheduled_backups;

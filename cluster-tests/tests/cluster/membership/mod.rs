@@ -7,5 +7,6 @@ mod planned;
 mod poison;
 mod recover;
 mod snapshots;
+mod transfers;
 mod upgrade;
 mod upgrade_5024a059;

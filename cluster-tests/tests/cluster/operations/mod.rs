@@ -5,6 +5,7 @@ mod bench;
 mod console;
 mod deploy;
 mod doctor;
+mod long_work;
 mod metrics;
 mod nginx;
 pub mod proxies;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::{FileReference, RequestOptions, Upload};
 use cluster_tests::http::client_trusting;
 use cluster_tests::user::payload;
-use cluster_tests::{Cluster, Reply, User, wait};
+use cluster_tests::{Cluster, Reply, User, chunks, wait};
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
@@ -130,9 +130,10 @@ pub fn path(table: &str, cell: &Value) -> String {
 
 /// Returns the names of the parts of files that a node has.
 fn parts(cluster: &Cluster, node: usize) -> BTreeSet<OsString> {
-    let directory = cluster.nodes()[node].data_dir().join("files");
-    let entries = std::fs::read_dir(directory).unwrap();
-    entries.map(|entry| entry.unwrap().file_name()).collect()
+    let all = chunks::stored(&cluster.nodes()[node].data_dir());
+    all.iter()
+        .map(|of| of.file_name().unwrap().into())
+        .collect()
 }
 
 /// Waits until each node has this number of parts of files.
@@ -424,6 +425,19 @@ async fn a_file_is_removed_when_no_row_and_no_message_refers_to_it() {
     wait_until_removed(sent).await;
     assert_eq!(status(kept).await, 200, "a row still refers to it");
     wait_for_parts(&cluster, 1).await;
+
+    // An old chunk is in a subdirectory. It comes back if it is lost, and goes with its file.
+    let data = cluster.nodes()[0].data_dir();
+    let settled = async || {
+        let chunk = chunks::stored(&data).pop();
+        chunk.filter(|path| path.parent() != Some(&data.join("files")))
+    };
+    let chunk = wait::until("the chunk has settled", SETTLE_MAX, settled).await;
+    std::fs::remove_file(chunk).unwrap();
+    wait::until("the chunk is back", SETTLE_MAX, settled).await;
+    assert_eq!(download(&root, url, kept, &[]).await.content, b"hello");
+    root.ok("DROP TABLE d.sent CASCADE").await;
+    wait_for_parts(&cluster, 0).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use types::cell::timestamp_text;
 
 use crate::backup::archive::Archive;
 use crate::backup::error::BackupError;
-use crate::backup::manifest::{Backup, Backups, PartRecord};
+use crate::backup::manifest::{Backups, Manifest, PartRecord, Summary};
 use crate::backup::parts;
 use crate::backup::progress;
 use crate::backup::target::Target;
@@ -36,14 +36,14 @@ pub async fn list(target: &Target) -> Result<(), CliError> {
     report(&backups.damaged)
 }
 
-fn row(Backup { id, manifest }: &Backup) -> Vec<Cell> {
-    let state = &manifest.state;
+fn row(backup: &Summary) -> Vec<Cell> {
+    let Summary { id, state, .. } = backup;
     vec![
         Cell::left(id.as_str()),
         Cell::left(timestamp_text(state.taken_at)),
         Cell::left(state.cluster_id.as_str()),
         Cell::right(state.log_index),
-        Cell::right(in_units(manifest.bytes())),
+        Cell::right(in_units(backup.bytes)),
         Cell::left(state.version.as_str()),
     ]
 }
@@ -54,21 +54,24 @@ pub async fn verify(target: &Target) -> Result<(), CliError> {
         mut intact,
         damaged: mut errors,
     } = Backups::load(target).await?;
-    intact.retain(|backup| !backup.manifest.is_empty());
+    intact.retain(|backup| !backup.is_empty);
     if intact.is_empty() && errors.is_empty() {
         return Err(CliError::Backup(format!(
             "{} has no backup with data",
             target.url()
         )));
     }
-    let mut users: HashMap<&PartRecord, Vec<&str>> = HashMap::new();
+    let mut users: HashMap<String, (PartRecord, Vec<&str>)> = HashMap::new();
     for backup in &intact {
-        for part in &backup.manifest.parts {
-            users.entry(part).or_default().push(&backup.id);
+        for part in Manifest::load(target, &backup.id).await?.parts {
+            let (_, ids) = users
+                .entry(part.sha256.clone())
+                .or_insert((part, Vec::new()));
+            ids.push(&backup.id);
         }
     }
-    let bar = progress::bar(users.keys().map(|part| part.bytes).sum());
-    let checks = users.iter().map(|(part, ids)| {
+    let bar = progress::bar(users.values().map(|(part, _)| part.bytes).sum());
+    let checks = users.values().map(|(part, ids)| {
         let bar = &bar;
         async move {
             let checked = parts::load(target, part).await;
@@ -88,8 +91,12 @@ pub async fn verify(target: &Target) -> Result<(), CliError> {
     errors.extend(verify_log(target).await?);
     let good = intact.len() - unusable.len();
     writeln!(io::stdout(), "{good} backups are complete and intact")?;
-    for id in unusable {
+    for id in &unusable {
         eprintln!("backup {id} cannot be restored");
+    }
+    if !unusable.is_empty() {
+        let url = target.url();
+        eprintln!("to store damaged parts again, run `duet backup --to {url} --verify-all`");
     }
     report(&errors)
 }

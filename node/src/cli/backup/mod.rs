@@ -20,6 +20,7 @@ use super::ask::confirm;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
 use crate::backup::failures::Failures;
+use crate::backup::known::Verify;
 use crate::backup::source::Source;
 use crate::backup::target::Target;
 use crate::backup::{create, follow, prune};
@@ -35,6 +36,13 @@ pub struct BackupArgs {
     /// Makes a backup first if there is none
     #[arg(long)]
     follow: bool,
+    /// Highest rate at which the node sends its data, in MiB/s; 0 for no limit [default: 64]
+    #[arg(long, env = "DUET_BACKUP_MAX_RATE_MIB", value_name = "N")]
+    max_rate_mib: Option<u64>,
+    /// Read all parts that the backup shares with earlier ones, and store damaged ones again
+    /// [default: a seventh of them]
+    #[arg(long, conflicts_with = "follow")]
+    verify_all: bool,
     /// Encrypt the backups with the key in this file, which must have at least 32 random bytes
     #[arg(long, env = "DUET_BACKUP_KEY_FILE", value_name = "FILE", global = true)]
     key_file: Option<PathBuf>,
@@ -85,14 +93,18 @@ impl BackupArgs {
 pub async fn run(args: BackupArgs) -> Result<(), CliError> {
     let key = args.key_file.as_deref();
     let command = match (args.command, args.to) {
-        (Some(command), None) if !args.follow => command,
+        (Some(command), None) if !args.follow && !args.verify_all => command,
         (None, Some(to)) => {
-            let source = Source::Remote(Box::new(args.connection.client()?));
+            let source = Source::Remote(Box::new(args.connection.client()?), args.max_rate_mib);
             let target = Target::create(&to)?.with_key(key)?;
             if args.follow {
                 return Ok(follow::run(&source, target, &Failures::default()).await?);
             }
-            let backup = create::run(&source, &target).await?;
+            let verify = match args.verify_all {
+                true => Verify::All,
+                false => Verify::Share,
+            };
+            let backup = create::run(&source, &target, verify).await?;
             writeln!(io::stdout(), "{backup}")?;
             return Ok(());
         }

@@ -19,17 +19,14 @@ pub const PAUSE: Duration = Duration::from_millis(500);
 
 /// The attempts of one request or transaction.
 pub struct Attempts {
-    until: Instant,
-    has_reported: bool,
+    /// Time of the first failure. The request may have made progress for hours before it.
+    failed_at: Option<Instant>,
 }
 
 impl Attempts {
     /// Call this before the first attempt.
     pub fn begin() -> Attempts {
-        Attempts {
-            until: Instant::now() + OUTAGE_MAX,
-            has_reported: false,
-        }
+        Attempts { failed_at: None }
     }
 
     /// Waits for the next attempt, and prints the reason the first time.
@@ -37,10 +34,11 @@ impl Attempts {
     /// # Errors
     /// The given one, if it is permanent or the time is up.
     pub async fn wait(&mut self, error: client::Error) -> Result<(), client::Error> {
-        if !is_temporary(&error) || Instant::now() >= self.until {
+        if !is_temporary(&error) || self.failed_at.is_some_and(|at| at.elapsed() >= OUTAGE_MAX) {
             return Err(error);
         }
-        if !std::mem::replace(&mut self.has_reported, true) {
+        if self.failed_at.is_none() {
+            self.failed_at = Some(Instant::now());
             let seconds = OUTAGE_MAX.as_secs();
             report(format!("duet: retrying for up to {seconds} s: {error}"));
         }

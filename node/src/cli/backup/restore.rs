@@ -137,7 +137,7 @@ pub async fn run(args: RestoreArgs) -> Result<(), CliError> {
     match (selection, &args.data_dir) {
         (Some(selection), _) => {
             // The restore repeats requests itself, and its transactions require this.
-            let client = args.connection.builder()?.rounds(1).build()?;
+            let client = args.connection.builder()?.rounds(1).build()?.patient();
             let origin = Origin {
                 target,
                 backup: args.backup,

@@ -41,6 +41,7 @@ pub fn voter(node_id: u64) -> Member {
         connection_error: None,
         connection_rejected: false,
         certificate_error: None,
+        snapshot_transfer: None,
     }
 }
 

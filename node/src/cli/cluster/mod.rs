@@ -3,6 +3,7 @@
 mod doctor;
 #[cfg(test)]
 mod fixture;
+mod promote;
 mod recover;
 mod replace;
 mod report;
@@ -63,7 +64,7 @@ enum ClusterCommand {
         #[arg(long)]
         learner: bool,
     },
-    /// Turn a learner into a voter
+    /// Turn a learner into a voter when it has caught up
     Promote {
         /// Node id of the learner
         id: u64,
@@ -104,7 +105,12 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
     if let ClusterCommand::Recover(args) = &args.command {
         return recover::run(args, yes).await;
     }
-    let client = args.connection.builder()?.without_quorum().build()?;
+    let client = args
+        .connection
+        .builder()?
+        .without_quorum()
+        .build()?
+        .patient();
     let changed = |status: ClusterStatus| show(&report::of(status), json, members);
     match args.command {
         ClusterCommand::Status { watch: true } => screen::watch(&client).await,
@@ -126,7 +132,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
             };
             changed(client.add_member(&request).await?.body)
         }
-        ClusterCommand::Promote { id } => changed(client.promote_member(id).await?.body),
+        ClusterCommand::Promote { id } => changed(promote::run(&client, id).await?),
         ClusterCommand::Remove { id } => {
             ask_to_remove(&client, id, yes).await?;
             changed(client.remove_member(id).await?.body)

@@ -13,11 +13,10 @@ use service::quorum;
 use tokio::time::Instant;
 use wire::cluster::{ClusterReport, Member, MemberRole};
 
+use super::promote::{CatchUp, POLL};
 use crate::cli::ask::confirm;
 use crate::cli::error::CliError;
 
-/// Interval between two status requests.
-const POLL: Duration = Duration::from_millis(200);
 /// The progress while too few voters respond.
 const NO_QUORUM: &str = "waiting for a quorum, without which the members cannot change: start the \
                          stopped nodes with their data, or see `duet cluster doctor`";
@@ -28,9 +27,10 @@ pub struct ReplaceArgs {
     old: u64,
     /// Node id of the new node [default: the new learner, or the next node that joins]
     new: Option<u64>,
-    /// Longest wait for the new node to join and catch up, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
-    timeout: u64,
+    /// Longest wait for the new node to join and catch up, in seconds [default: no limit, but 600
+    /// without progress]
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u64>,
 }
 
 /// Replaces a node. Returns the status of the cluster afterwards.
@@ -40,7 +40,7 @@ pub async fn run(
     yes: bool,
 ) -> Result<ClusterStatus, CliError> {
     let old = args.old;
-    let deadline = Instant::now() + Duration::from_secs(args.timeout);
+    let began = Instant::now();
     let status = super::report::ask(client).await?;
     if args.new == Some(old) {
         return Err(CliError::Usage("a node cannot replace itself".into()));
@@ -51,7 +51,7 @@ pub async fn run(
     };
     let new = successor(&status, args)?.map(|member| member.node_id);
     confirm(&question(member, new.or(args.new)), yes)?;
-    let new = wait_for_vote(client, args, deadline).await?;
+    let new = wait_for_vote(client, args, began).await?;
     eprintln!("node {new} has a vote; removing node {old}");
     Ok(client.remove_member(old).await?.body)
 }
@@ -74,9 +74,9 @@ fn question(old: &Member, new: Option<u64>) -> String {
 async fn wait_for_vote(
     client: &Client,
     args: &ReplaceArgs,
-    deadline: Instant,
+    began: Instant,
 ) -> Result<u64, CliError> {
-    let mut said = String::new();
+    let (mut said, mut catch_up) = (String::new(), CatchUp::begin());
     loop {
         let status = super::report::ask(client).await?;
         let has_quorum = quorum::of_report(&status).reached;
@@ -101,10 +101,14 @@ async fn wait_for_vote(
             // that lags, and the next iteration tries again.
             promote(client, learner).await?;
         }
-        if Instant::now() >= deadline {
+        let is_late = match args.timeout {
+            Some(seconds) => began.elapsed() >= Duration::from_secs(seconds),
+            None => catch_up.has_stalled(successor(&status, args)?, Instant::now()),
+        };
+        if is_late {
             return Err(CliError::Answer(format!(
                 "{said}: timed out after {} s; nothing was removed, and you can repeat the command",
-                args.timeout
+                args.timeout.unwrap_or(began.elapsed().as_secs())
             )));
         }
         tokio::time::sleep(POLL).await;
@@ -198,7 +202,7 @@ mod tests {
         let args = ReplaceArgs {
             old,
             new,
-            timeout: 1,
+            timeout: None,
         };
         let status = cluster(members);
         successor(&status, &args)
@@ -254,7 +258,7 @@ mod tests {
         let args = ReplaceArgs {
             old: 2,
             new: None,
-            timeout: 1,
+            timeout: None,
         };
         let status = cluster(vec![voter(1), gone(2), learner(4), learner(5)]);
         let error = successor(&status, &args).unwrap_err();

@@ -5,7 +5,7 @@ use wire::cluster::ClusterReport;
 
 /// Asks a node for the status.
 pub async fn ask(client: &Client) -> Result<ClusterReport, Error> {
-    Ok(of(client.cluster_report().await?.body))
+    Ok(client.cluster_report_as().await?.body)
 }
 
 /// Converts a status that the client has received.

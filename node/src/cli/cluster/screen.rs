@@ -39,6 +39,9 @@ pub async fn watch(client: &Client) -> Result<(), CliError> {
 pub fn show(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
     heading(out, status)?;
     members(out, status)?;
+    for line in status.members.iter().filter_map(transfer) {
+        writeln!(out, "\n{line}")?;
+    }
     let found = findings(status, &[]);
     if !found.is_empty() {
         writeln!(out)?;
@@ -47,6 +50,17 @@ pub fn show(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
         writeln!(out, "! {}: {}", escaped(&found.what), found.todo)?;
     }
     Ok(())
+}
+
+/// Describes the snapshot that a member is receiving, if any.
+pub fn transfer(member: &Member) -> Option<String> {
+    let (id, transfer) = (member.node_id, member.snapshot_transfer?);
+    let (has, total) = (in_units(transfer.bytes), in_units(transfer.total_bytes));
+    let percent = transfer.bytes.saturating_mul(100) / transfer.total_bytes.max(1);
+    Some(match transfer.installing {
+        true => format!("node {id} is installing a snapshot of {total}"),
+        false => format!("node {id} is receiving a snapshot: {has} of {total} ({percent} %)"),
+    })
 }
 
 /// Shows the leader and the votes.

@@ -12,9 +12,11 @@ pub(super) mod statements;
 
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use encoding_rs::Encoding;
+use types::limits::DEADLINE_MAX_MS;
 
 use self::session::Session;
 pub(super) use self::session::read_file;
@@ -39,13 +41,26 @@ pub struct SqlArgs {
     /// Format of the results
     #[arg(long, value_enum, default_value_t)]
     format: Format,
+    /// Deadline of each statement, at most 600 [default: 30, and no limit while its background job
+    /// makes progress]
+    #[arg(long, value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=DEADLINE_MAX_MS / 1_000))]
+    timeout: Option<u64>,
     #[command(flatten)]
     pub(super) connection: ConnectionArgs,
 }
 
 /// Runs `duet sql`.
 pub async fn run(args: SqlArgs) -> Result<(), CliError> {
-    let mut session = Session::new(args.connection.client()?, args.format);
+    let client = match args.timeout.map(Duration::from_secs) {
+        Some(timeout) => args
+            .connection
+            .builder()?
+            .request_timeout(timeout)
+            .build()?,
+        None => args.connection.client()?,
+    };
+    let mut session = Session::new(client, args.format);
     session.encoding = args.encoding;
     if args.file.is_none() && args.commands.is_empty() && io::stdin().is_terminal() {
         return prompt::run(session).await;

@@ -141,7 +141,7 @@ impl Client {
             credential: Ok(Credential::Bearer(&self.token)),
             ip: self.ip,
             is_local: false,
-            deadline: call.deadline,
+            deadline: call.deadline.at(),
         });
         let admitted = admitted.await?;
         (call.caller, call.client) = (admitted.caller.clone(), Some(self.ip));
@@ -150,7 +150,7 @@ impl Client {
 
     async fn open(&self, request: SubscribeRequest) -> types::Result<Subscription> {
         let mut call = Call::new(FOLLOW_ROWS, bytes::Bytes::new());
-        call.deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+        call.deadline = (Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS)).into();
         let admitted = self.admit(&mut call).await?;
         admitted.node.dispatcher.open(call, request).await
     }

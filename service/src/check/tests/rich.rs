@@ -20,6 +20,7 @@ use types::outcome::{CommandResult, Outcome};
 use types::schema::Role;
 
 use crate::check::PLANNER;
+use crate::files::index;
 
 const NOW: WallTimeUs = 1_776_513_600_000_000;
 
@@ -81,6 +82,7 @@ pub fn rich_state() -> Arc<dyn Snapshot> {
 /// Returns a database with [`rich_state`].
 pub fn rich_database() -> Database {
     let mut database = Database::empty();
+    database.index_files();
     database.run(DEFINITIONS);
     let follow = upkeep::follow(&*database.engine.snapshot(), 1, NOW);
     database.apply(follow.unwrap().unwrap());
@@ -171,8 +173,14 @@ impl Database {
         }
     }
 
+    /// Takes a step of the index of files. Returns false if the index was complete already.
+    pub fn index_files(&mut self) -> bool {
+        let step = index::next_step(self.planner.engine().catalog(), &*self.state());
+        step.unwrap().map(|step| self.apply(step)).is_some()
+    }
+
     /// Leases messages of the first topic, and returns the id of the lease.
-    fn claim(&mut self, group: &str, limit: u32) -> String {
+    pub fn claim(&mut self, group: &str, limit: u32) -> String {
         let claim = CommandKind::Claim(Claim {
             topic_id: 1,
             group: group.to_owned(),

@@ -99,7 +99,7 @@ impl Handler for HoldSession {
             }
             SessionStep::End => {
                 sessions.enter(id, user, term)?.finish(&Ok(()));
-                sessions.end_before(context.call.deadline, id).await?;
+                sessions.end_before(context.call.deadline.at(), id).await?;
                 false
             }
         };

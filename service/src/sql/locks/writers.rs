@@ -130,7 +130,7 @@ impl Written {
 /// call's time is left then.
 pub fn writer_deadline(call: &Call) -> Instant {
     let now = Instant::now();
-    let half = call.deadline.saturating_duration_since(now) / 2;
+    let half = call.deadline.at().saturating_duration_since(now) / 2;
     now + call
         .session
         .lock_timeout()

@@ -38,7 +38,7 @@ impl Handler for BeginTransaction {
         let call = context.call;
         // Wait for a transfer of the leadership, after which the next leader gets this call.
         let delay = service.consensus.raft().delay_transfers();
-        let delay = tokio::time::timeout_at(call.deadline.into(), delay).await;
+        let delay = tokio::time::timeout_at(call.deadline.at().into(), delay).await;
         let delay =
             delay.map_err(|_| too_late("timed out while the leadership was transferred"))?;
         let in_session = service.enter_session(call).await?;
@@ -46,7 +46,10 @@ impl Handler for BeginTransaction {
         let caller = call.caller()?;
         if service.account(&view, caller).is_err() {
             // The account may be newer than this state.
-            let latest = service.consensus.linearizable_view(call.deadline).await?;
+            let latest = service
+                .consensus
+                .linearizable_view(call.deadline.at())
+                .await?;
             service.account(&latest, caller)?;
         }
         if service.statements_of_user(&caller.user)? == UserStatements::Listed {

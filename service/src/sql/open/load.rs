@@ -62,21 +62,24 @@ impl Handler for BeginLoad {
         };
         let (_, term) = service.consensus.planning_view_for(call).await?;
         let user = &call.caller()?.user;
-        let held = service.open.hold(id, user, term, call.deadline).await?;
+        let held = service
+            .open
+            .hold(id, user, term, call.deadline.at())
+            .await?;
         let Some(mut held) = held else {
             return Err(service.open.not_open(id).into());
         };
         let Some(open) = held.as_mut() else {
             return Err(not_open().into());
         };
-        open.settle(call.deadline).await?;
+        open.settle(call.deadline.at()).await?;
         if open.failed {
             return Ok(Reply::json(&false, open.index)?);
         }
         // If this request is cancelled, its client does not know whether the load has begun. The
         // transaction therefore counts as failed until then.
         open.failed = true;
-        open.take_snapshot(&service.consensus, call.deadline)
+        open.take_snapshot(&service.consensus, call.deadline.at())
             .await?;
         let load = service.begin_load(call, open, request).await?;
         open.failed = false;
@@ -120,7 +123,7 @@ impl SqlService {
                 commands: plan.commands,
                 ..Envelope::default()
             };
-            let proposed = self.consensus.propose(envelope, call.deadline).await;
+            let proposed = self.consensus.propose(envelope, call.deadline.at()).await;
             let outcome = match proposed.map_err(hidden) {
                 Ok((_, outcome)) => outcome,
                 // During an upgrade, some members do not know this kind of job. The rows are then
@@ -177,7 +180,9 @@ impl InTransaction<'_, '_> {
             ..Envelope::default()
         };
         let consensus = &self.cx.service.consensus;
-        let proposed = consensus.propose(envelope, self.cx.call.deadline).await;
+        let proposed = consensus
+            .propose(envelope, self.cx.call.deadline.at())
+            .await;
         let (_, outcome) = proposed.map_err(hidden)?;
         match outcome {
             Outcome::Applied(_) => {

@@ -75,7 +75,10 @@ impl InTransaction<'_, '_> {
                 as_values: self.cx.takes_values(),
                 ..self.cx.evaluation(at, open.state(), &session)
             };
-            let evaluated = match service.evaluate(evaluation, self.cx.call.deadline).await {
+            let evaluated = match service
+                .evaluate(evaluation, self.cx.call.deadline.at())
+                .await
+            {
                 Ok(evaluated) => evaluated,
                 Err(error) if !is_behind || error.retryable() => return Err(error),
                 Err(error) => {
@@ -119,7 +122,7 @@ impl InTransaction<'_, '_> {
     ) -> Result<StatementResult, CallFailure> {
         let service = self.cx.service;
         service.sessions.forget_before(open.term);
-        open.take_snapshot(&service.consensus, self.cx.call.deadline)
+        open.take_snapshot(&service.consensus, self.cx.call.deadline.at())
             .await?;
         let current = service.consensus.local_view();
         let session = open.session(self.cx, &current)?;
@@ -188,7 +191,7 @@ impl InTransaction<'_, '_> {
             .cx
             .service
             .consensus
-            .linearizable_view(self.cx.call.deadline)
+            .linearizable_view(self.cx.call.deadline.at())
             .await?;
         let is_later = latest.index != open.index;
         if is_later && !self.move_forward(open, latest).await? {
@@ -210,7 +213,7 @@ impl InTransaction<'_, '_> {
     /// Moves the transaction to a later state, and forgets the reads of the current statement.
     /// Returns false if its isolation level or its changes do not allow that.
     pub(super) async fn move_forward(&self, open: &mut OpenTransaction, to: View) -> Result<bool> {
-        open.settle(self.cx.call.deadline).await?;
+        open.settle(self.cx.call.deadline.at()).await?;
         let Some(conditions) = self.cx.service.checked(open.changes.conditions_to_move())? else {
             return Ok(false);
         };
@@ -239,7 +242,7 @@ impl InTransaction<'_, '_> {
         let user = &self.cx.caller()?.user;
         let held = service
             .threads
-            .run(user, self.cx.call.deadline, check)
+            .run(user, self.cx.call.deadline.at(), check)
             .await?;
         service.consensus.stored(held)
     }
@@ -255,7 +258,7 @@ impl InTransaction<'_, '_> {
                 let user = &self.cx.caller()?.user;
                 service
                     .threads
-                    .run(user, self.cx.call.deadline, check)
+                    .run(user, self.cx.call.deadline.at(), check)
                     .await?
             }
         };

@@ -27,7 +27,7 @@ impl InTransaction<'_, '_> {
         if due.is_empty() {
             return Ok(Violations::new());
         }
-        let (service, deadline) = (self.cx.service, self.cx.call.deadline);
+        let (service, deadline) = (self.cx.service, self.cx.call.deadline.at());
         let session = open.session(self.cx, &service.consensus.local_view())?;
         let (session, due) = (&session, &due);
         let check = |state| async move {

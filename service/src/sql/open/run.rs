@@ -67,7 +67,7 @@ impl InTransaction<'_, '_> {
         let user = &self.cx.caller()?.user;
         let held = service
             .open
-            .hold(id, user, term, self.cx.call.deadline)
+            .hold(id, user, term, self.cx.call.deadline.at())
             .await;
         let asks = matches!(self.cx.statements.first(), Some(Statement::Commit));
         // An earlier request with COMMIT may still hold the transaction, or may have ended it.
@@ -114,7 +114,7 @@ impl InTransaction<'_, '_> {
         let Some(open) = held.as_mut() else {
             return Err(not_open().into());
         };
-        open.settle(self.cx.call.deadline).await?;
+        open.settle(self.cx.call.deadline.at()).await?;
         let class = self.cx.statements[at].class();
         if let Class::Direct(_) = class {
             let namespace = self.cx.state.namespace.take();
@@ -213,7 +213,7 @@ impl InTransaction<'_, '_> {
     ) -> Result<StatementResult, CallFailure> {
         let (service, statement) = (self.cx.service, &self.cx.statements[at]);
         let (is_first, is_latest) = (!open.has_run, !open.has_snapshot);
-        open.take_snapshot(&service.consensus, self.cx.call.deadline)
+        open.take_snapshot(&service.consensus, self.cx.call.deadline.at())
             .await?;
         // As in PostgreSQL, these statements leave the snapshot to the next one.
         let prepares = matches!(
@@ -313,7 +313,7 @@ impl InTransaction<'_, '_> {
         // If the transaction cannot move, COMMIT finds the rows that others have changed.
         let latest = self.cx.service.consensus.local_view();
         self.move_forward(open, latest.clone()).await?;
-        open.settle(self.cx.call.deadline).await?;
+        open.settle(self.cx.call.deadline.at()).await?;
         open.load = None;
         let session = open.session(self.cx, &latest)?;
         rounds::run(self.cx, (at, true), first, session, open).await
@@ -423,7 +423,8 @@ impl InTransaction<'_, '_> {
             }
             outcome
         });
-        let outcome = match tokio::time::timeout_at(self.cx.call.deadline.into(), committing).await
+        let outcome = match tokio::time::timeout_at(self.cx.call.deadline.at().into(), committing)
+            .await
         {
             Ok(Ok(outcome)) => outcome?.1,
             Ok(Err(panic)) => {

@@ -1,10 +1,8 @@
 //! Statements that start background jobs, and statements that must wait for one.
 
-use std::time::Instant;
-
 use sql::Statement;
 use types::Result;
-use types::ids::{JobId, LogIndex, WallTimeUs};
+use types::ids::{JobId, LogIndex};
 use wire::results::ResultSet;
 
 use super::contention::Turn;
@@ -33,9 +31,10 @@ impl Committer<'_, '_> {
                     | Statement::EveryUser(_)
             )
         };
+        let other = planned.as_ref().ok().and_then(|planned| planned.waits_for);
         // An earlier attempt of this request may have started a job. The new plan is then wrong: it
         // finds that the index exists, or creates another one under another name.
-        let once = match unit.statements.iter().any(starts_job) {
+        let once = match other.is_some() || unit.statements.iter().any(starts_job) {
             true => self.idempotency(&[], last),
             false => None,
         };
@@ -43,13 +42,14 @@ impl Committer<'_, '_> {
             Some(once) => jobs.of_request(view, &self.cx.caller()?.user, &once)?,
             None => None,
         };
-        let other = planned.as_ref().ok().and_then(|planned| planned.waits_for);
         let Some(job) = own.or(other) else {
             return Ok(false);
         };
         // Release the turn: writers that wait for the same contended key need not wait for the job.
         *turn = None;
-        let ended = jobs.wait_for_end(job, self.cx.call.deadline).await;
+        let ended = jobs
+            .wait_for_end(job, own.is_some(), &self.cx.call.deadline)
+            .await;
         let ended = ended.map_err(|mut error| {
             error.maybe_applied = own.is_some();
             error
@@ -69,21 +69,8 @@ impl Committer<'_, '_> {
     ) -> Result<(LogIndex, Vec<ResultSet>)> {
         let jobs = &self.cx.service.jobs;
         jobs.wake();
-        let done = jobs.wait_for_success(job, self.cx.call.deadline).await?;
+        let done = jobs.wait_for_success(job, &self.cx.call.deadline).await?;
         let own = jobs::result(&done.record)?;
         Ok((done.version.index, own.map_or(results, |own| vec![own])))
-    }
-
-    /// Returns the call's deadline as wall time, by the clock that also gives log entries their
-    /// times.
-    pub(super) fn deadline_by_wall_clock(&self) -> WallTimeUs {
-        let left = self
-            .cx
-            .call
-            .deadline
-            .saturating_duration_since(Instant::now());
-        let left = i64::try_from(left.as_micros()).unwrap_or(i64::MAX);
-        let now = self.cx.service.consensus.raft().now().wall_time;
-        now.saturating_add(left)
     }
 }

@@ -42,7 +42,7 @@ impl Committer<'_, '_> {
             .cx
             .service
             .consensus
-            .linearizable_view(self.cx.call.deadline);
+            .linearizable_view(self.cx.call.deadline.at());
         let view = view.await.map_err(|error| (unit.first, error.into()))?;
         // The tables may have been replaced since this node decided to keep the request.
         if !self.only_relays(unit, &view) {

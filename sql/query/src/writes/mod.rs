@@ -5,6 +5,7 @@ pub mod expressions;
 pub mod joined;
 pub mod over_rows;
 mod planned_keys;
+mod remainder;
 pub mod scan;
 mod triggers;
 mod view_calls;

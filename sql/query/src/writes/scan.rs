@@ -1,11 +1,12 @@
 //! Finds the rows that an UPDATE or DELETE affects.
 
-use std::collections::VecDeque;
 use std::slice;
 use std::sync::Arc;
 
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use sql_catalog::failure::Result;
+use sql_catalog::rounds::Round;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::work;
 use sql_syntax::visitors::has_subquery;
@@ -20,12 +21,13 @@ use types::{Error, ErrorCode};
 use super::eval::CompiledExpr;
 use super::expressions::Scope;
 use super::joined::Joined;
+use super::remainder;
 use crate::corrections::failure::{Phase, refusal};
 use crate::engine::QueryEngine;
 use crate::select::conditions::{self, Condition};
 use crate::tables::keys::bare;
 use crate::tables::ranges;
-use crate::tables::row_reader::RowAccess;
+use crate::tables::row_reader::{RowAccess, RowReader};
 use crate::tables::stored_rows::{Chunk, ChunkSize, StoredRow};
 
 /// Size of the chunks of rows for which the condition is evaluated at once.
@@ -84,6 +86,20 @@ impl QueryEngine {
                 .match_by_query(read, (target, selection), session, params)
                 .await;
         }
+        let (condition, filters) = self.where_clause(table, selection, session, params)?;
+        let keys = self.keys_of(table, session)?;
+        let found = ranges::row_ranges(&*read, access, &keys, &filters)?;
+        filtered(&read, access, found.ranges, Some(&condition), keep).await
+    }
+
+    /// Compiles a condition without subqueries. Also returns its parts, for the choice of a key.
+    fn where_clause(
+        &self,
+        table: &Table,
+        selection: &ast::Expr,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<(CompiledExpr, Vec<Expr>)> {
         let scope = Scope::table(table)?;
         let logical = self.logical(&scope, selection, session, params)?;
         let condition = self
@@ -91,14 +107,11 @@ impl QueryEngine {
             .map_err(|error| refusal(error, Phase::Planning))?;
         condition.check_condition("WHERE")?;
         let filter = bare(logical.expr, table).map_err(|error| refusal(error, Phase::Planning))?;
-        let filters = split_conjunction_owned(filter);
-        let keys = self.keys_of(table, session)?;
-        let found = ranges::row_ranges(&*read, access, &keys, &filters)?;
-        filtered(&read, access, found.ranges, Some(&condition), keep).await
+        Ok((condition, split_conjunction_owned(filter)))
     }
 
-    /// Returns the first rows that a statement affects from the key `from` on. The condition must
-    /// have no subquery. This reads all rows of the owner, and uses no index.
+    /// Returns the rows that a round of a statement affects, up to about `max_bytes`. The condition
+    /// must have no subquery, and all rounds must read the same state.
     ///
     /// # Errors
     /// Those of [`QueryEngine::compile`] and [`CompiledExpr::eval`].
@@ -106,37 +119,60 @@ impl QueryEngine {
         &self,
         read: &Arc<dyn Snapshot>,
         target: TargetRows<'_>,
-        (from, size): (&[u8], ChunkSize),
+        (round, max_bytes): (&Round, usize),
         session: &Session<'_>,
         params: &[Param],
     ) -> Result<Chunk> {
         let (access, table) = (target.access, target.access.table());
-        let compile = |selection| self.compile(table, selection, session, params);
-        let condition = target.selection.map(compile).transpose()?;
-        let mut range = KeyRange::prefix(&access.prefix());
-        range.start = range.start.max(from.to_vec());
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let compile = |selection| self.where_clause(table, selection, session, params);
+        let (condition, filters) = target.selection.map(compile).transpose()?.unzip();
+        let all = match (round.ranges.get(), filters) {
+            (Some(known), _) => known,
+            (None, None) => &vec![KeyRange::prefix(&access.prefix())],
+            (None, Some(filters)) => {
+                let keys = self.keys_of(table, session)?;
+                let found = ranges::row_ranges(&**read, access, &keys, &filters)?;
+                round.ranges.get_or_init(|| found.ranges)
+            }
+        };
         let reader = access.clone().reader(&**read)?;
-        loop {
-            let read = reader.chunk(&**read, &range, CHUNK)?;
-            work::step(1 + read.rows.len())?;
-            let matching = match &condition {
-                None => read.rows,
-                Some(condition) => retain_matching(condition, read.rows)?,
-            };
-            for row in matching {
-                if rows.len() == size.rows || bytes >= size.bytes {
+        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, Some(round.from.clone()));
+        while let Some(from) = next.take_if(|_| rows.len() < round.rows) {
+            let chunk = next_matching(&**read, &reader, (all, &from), condition.as_ref())?;
+            for row in chunk.rows {
+                if rows.len() == round.rows || bytes >= max_bytes {
                     let next = Some(row.key);
                     return Ok(Chunk { rows, next });
                 }
                 bytes += row.row.len();
                 rows.push(row);
             }
-            match read.next {
-                Some(next) if rows.len() < size.rows => range.start = next,
-                next => return Ok(Chunk { rows, next }),
-            }
+            next = chunk.next;
         }
+        Ok(Chunk { rows, next })
+    }
+
+    /// Estimates whether a condition without subqueries matches nearly all rows, so that the others
+    /// are far smaller than the keys of those.
+    ///
+    /// # Errors
+    /// Those of [`QueryEngine::matching_chunk`].
+    pub fn matches_nearly_all(
+        &self,
+        read: &dyn Snapshot,
+        target: TargetRows<'_>,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<bool> {
+        let (access, table) = (target.access, target.access.table());
+        let Some(selection) = target.selection else {
+            return Ok(true);
+        };
+        let (condition, filters) = self.where_clause(table, selection, session, params)?;
+        let keys = self.keys_of(table, session)?;
+        let found = ranges::row_ranges(read, access, &keys, &filters)?;
+        let reader = access.clone().reader(read)?;
+        remainder::is_small(read, &reader, &found.ranges, &condition)
     }
 
     /// Finds the affected rows if the condition contains a subquery, with a query for their keys.
@@ -274,32 +310,49 @@ async fn filtered(
 ) -> Result<Vec<StoredRow>> {
     let mut found = MatchedRows::new(keep);
     let reader = access.clone().reader(&**read)?;
-    let (mut ranges, mut rows, mut bytes) = (VecDeque::from(ranges), Vec::new(), 0);
-    while let Some(range) = ranges.pop_front() {
-        let chunk = reader.chunk(&**read, &range, CHUNK)?;
-        work::step(1 + chunk.rows.len())?;
-        bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
-        rows.extend(chunk.rows);
-        if let Some(start) = chunk.next {
-            ranges.push_front(KeyRange { start, ..range });
-        }
-        // An index has one range for each row, so several ranges share an evaluation.
-        if rows.len() < CHUNK.rows && bytes < CHUNK.bytes && !ranges.is_empty() {
-            continue;
-        }
-        let rows = std::mem::take(&mut rows);
-        bytes = 0;
-        let rows = match condition {
-            None => rows,
-            Some(condition) => retain_matching(condition, rows)?,
-        };
-        rows.into_iter().try_for_each(|row| found.add(row))?;
-        if !ranges.is_empty() {
+    let mut next = Some(Vec::new());
+    while let Some(from) = next {
+        let chunk = next_matching(&**read, &reader, (&ranges, &from), condition)?;
+        chunk.rows.into_iter().try_for_each(|row| found.add(row))?;
+        next = chunk.next;
+        if next.is_some() {
             // Reading has no other await point, so give other tasks a chance to run here.
             tokio::task::yield_now().await;
         }
     }
     Ok(found.rows)
+}
+
+/// Reads about one [`CHUNK`] of sorted ranges from a key on, and returns the rows that match.
+fn next_matching(
+    read: &dyn Snapshot,
+    reader: &RowReader,
+    (ranges, from): (&[KeyRange], &[u8]),
+    condition: Option<&CompiledExpr>,
+) -> Result<Chunk> {
+    let is_done = |range: &KeyRange| range.end.as_deref().is_some_and(|end| end <= from);
+    let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+    // An index has one range for each row, so several ranges share an evaluation.
+    for range in &ranges[ranges.partition_point(is_done)..] {
+        let start = range.start.as_slice().max(from).to_vec();
+        if rows.len() >= CHUNK.rows || bytes >= CHUNK.bytes {
+            next = Some(start);
+            break;
+        }
+        let end = range.end.clone();
+        let chunk = reader.chunk(read, &KeyRange { start, end }, CHUNK)?;
+        work::step(1 + chunk.rows.len())?;
+        bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
+        rows.extend(chunk.rows);
+        next = chunk.next;
+        if next.is_some() {
+            break;
+        }
+    }
+    if let Some(condition) = condition.filter(|_| !ranges.is_empty()) {
+        rows = retain_matching(condition, rows)?;
+    }
+    Ok(Chunk { rows, next })
 }
 
 fn retain_matching(

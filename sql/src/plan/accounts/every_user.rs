@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sql_catalog::answer::{Answer, Rows};
 use sql_catalog::failure::{Failure, Result};
-use sql_catalog::rounds::{OwnersStep, Pass, Progress, Round, Rounds};
+use sql_catalog::rounds::{OwnersStep, Progress, Round, Rounds};
 use sql_catalog::session::Session;
 use sql_catalog::work;
 use sql_query::params;
@@ -318,11 +318,8 @@ impl Task<'_> {
 /// Returns the round that takes the next owners.
 fn round_after(progress: Progress) -> Round {
     Round {
-        prefix: None,
-        from: Vec::new(),
         rows: ROUND_ROWS,
-        changed: 0,
-        pass: Pass::Change,
         owners: Some(progress),
+        ..Round::default()
     }
 }

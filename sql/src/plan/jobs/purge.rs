@@ -4,9 +4,13 @@
 //! messages. It then searches the kinds of keys that can hold the user's text, from the last kind
 //! to the first, so that files go after the messages that refer to them. Nothing adds such text
 //! meanwhile ([`storage::purges`]), so one pass is enough.
+//!
+//! Jobs share that pass. A step searches for all jobs that are at its position, and jobs wait at
+//! the first position while a pass is running.
 
 use std::sync::Arc;
 
+use memchr::memmem::Finder;
 use prost::Message;
 use sql_catalog::catalog::{Found, corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
@@ -21,7 +25,7 @@ use storage::{Direction, KeyRange, Read, Snapshot};
 use types::command::{CommandKind, Purge};
 use types::file::FileRecord;
 use types::ids::WallTimeUs;
-use types::job::{Job, JobWork};
+use types::job::{Job, JobState, JobWork};
 use types::schema::Table;
 
 use super::StepResult;
@@ -41,6 +45,7 @@ enum Erasure {
     Schedule,
     RowTime,
     File,
+    FileUse,
     Job,
 }
 
@@ -54,6 +59,7 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         Schedule => Some(Erasure::Schedule),
         RowTime => Some(Erasure::RowTime),
         File => Some(Erasure::File),
+        FileUse => Some(Erasure::FileUse),
         Job => Some(Erasure::Job),
         // These go with the rows, which are found by their owner.
         Row | Index | UniqueIndex | UserBytes => None,
@@ -96,7 +102,7 @@ pub(super) fn step(
     };
     let context = Context::new(planner, read, session);
     if let Some(found) = searched().find(|(kind, _)| Kind::of(next) == Some(*kind)) {
-        return search(&context, user, found, next);
+        return search_together(&context, user, found, next);
     }
     let mut result = StepResult {
         next: Some(Vec::new()),
@@ -176,10 +182,58 @@ fn remove_some(
     })
 }
 
-/// Searches the next records of a kind. The last step also ends the purge.
-fn search(
+/// Plans a step of the search, which also moves the other purges at this position. Each job
+/// searches the last kind alone, because the entry that ends a job stores its response.
+fn search_together(
     context: &Context<'_>,
     user: &str,
+    (kind, erasure): (Kind, Erasure),
+    next: &[u8],
+) -> Result<StepResult> {
+    let is_shared =
+        |at: &[u8]| searched().any(|(of, _)| of > Kind::Job && Kind::of(at) == Some(of));
+    let is_first = searched().next().is_some_and(|(of, _)| of.prefix() == next);
+    let jobs = (context.catalog()).all_jobs(&context.unexpected(Reason::Search))?;
+    let (mut users, mut companions) = (vec![user], Vec::new());
+    for job in &jobs {
+        if let JobWork::Purge { user: other } = &job.record.work
+            && let JobState::Running { next: at } = &job.record.state
+            && other != user
+            && is_shared(at)
+        {
+            if at == next {
+                users.push(other);
+                companions.push(job);
+            } else if is_first {
+                return Ok(StepResult {
+                    waits: true,
+                    ..StepResult::default()
+                });
+            }
+        }
+    }
+    let mut result = search(context, &users, (kind, erasure), next)?;
+    let Some(next) = &result.next else {
+        let now = context.session.now.to_be_bytes().to_vec();
+        result.draft.put(catalog::dropped_user(user), now);
+        owned::void_relayed(context, &mut result.draft, user)?;
+        return Ok(result);
+    };
+    for found in companions {
+        let mut job = Job::clone(&found.record);
+        job.state = JobState::Running { next: next.clone() };
+        job.rows_done += result.rows;
+        job.updated_at = context.session.now;
+        result.draft.expect_unchanged(found);
+        result.draft.put(found.key.clone(), json(&job));
+    }
+    Ok(result)
+}
+
+/// Searches the next records of a kind.
+fn search(
+    context: &Context<'_>,
+    users: &[&str],
     (kind, erasure): (Kind, Erasure),
     next: &[u8],
 ) -> Result<StepResult> {
@@ -193,48 +247,47 @@ fn search(
         next: following.map(|(kind, _)| kind.prefix()),
         ..StepResult::default()
     };
-    let in_json = serde_json::Value::from(user).to_string();
-    let mentions = |bytes: &[u8]| contains(bytes, user) || contains(bytes, &in_json);
-    let (mut keys, mut found, mut bytes) = (Vec::new(), 0, 0);
+    let mut names: Vec<_> = users
+        .iter()
+        .map(|user| (*user, spellings(user), Vec::new()))
+        .collect();
+    let (mut found, mut bytes) = (0, 0);
     for (seen, pair) in read.scan(&range, Direction::Forward).enumerate() {
         let (key, stored) = pair?;
-        if found == PURGE_STEP_MAX || seen == JOB_CHECK_ROWS || bytes >= JOB_STEP_BYTES {
+        if found >= PURGE_STEP_MAX || seen == JOB_CHECK_ROWS || bytes >= JOB_STEP_BYTES {
             result.next = Some(key);
             break;
         }
         result.rows += 1;
         bytes += key.len() + stored.len();
-        if let Erasure::Job = erasure {
+        let is_mentioned = |name: &Finder<'_>| name.find(&key).or(name.find(&stored)).is_some();
+        for (user, spellings, keys) in &mut names {
+            let draft = &mut result.draft;
+            match erasure {
+                Erasure::Job => erase_job((context, draft), user, key.clone(), &stored)?,
+                _ if !spellings.iter().any(is_mentioned) => continue,
+                Erasure::ByApply => keys.push(key.clone().into()),
+                _ => delete_own((&read, draft), user, erasure, key.clone(), &stored)?,
+            }
             found += 1;
-            erase_job((context, &mut result.draft), user, key, &stored)?;
-            continue;
-        }
-        if !mentions(&key) && !mentions(&stored) {
-            continue;
-        }
-        found += 1;
-        match erasure {
-            Erasure::ByApply => keys.push(key.into()),
-            _ => delete_own((&read, &mut result.draft), user, erasure, key, &stored)?,
         }
     }
-    if !keys.is_empty() {
-        let user = user.to_owned();
-        let purge = CommandKind::Purge(Purge { user, keys });
-        result.draft.command(purge);
-    }
-    if result.next.is_none() {
-        let now = context.session.now.to_be_bytes().to_vec();
-        result.draft.put(catalog::dropped_user(user), now);
-        owned::void_relayed(context, &mut result.draft, user)?;
+    for (user, _, keys) in names {
+        if !keys.is_empty() {
+            let user = user.to_owned();
+            let purge = CommandKind::Purge(Purge { user, keys });
+            result.draft.command(purge);
+        }
     }
     Ok(result)
 }
 
-fn contains(bytes: &[u8], text: &str) -> bool {
-    let text = text.as_bytes();
-    let is_match = |part: &[u8]| part.first() == text.first() && part == text;
-    bytes.windows(text.len().max(1)).any(is_match)
+/// Returns finders for a name, and for its form in JSON if that has escapes.
+fn spellings(user: &str) -> Vec<Finder<'static>> {
+    let in_json = serde_json::Value::from(user).to_string();
+    let escaped = Some(in_json.as_str()).filter(|text| !text.contains(user));
+    let all = escaped.into_iter().chain([user]);
+    all.map(|text| Finder::new(text).into_owned()).collect()
 }
 
 /// Deletes a record if it belongs to the user.
@@ -253,6 +306,10 @@ fn delete_own(
         Erasure::RowTime => {
             let (_, row) = rows::split_row_time(&key).map_err(|error| damaged(&error))?;
             row.starts_with(owner)
+        }
+        Erasure::FileUse => {
+            let (_, holder) = catalog::split_file_use(&key).map_err(|error| damaged(&error))?;
+            rows::split_row(holder).is_ok_and(|(_, of, _)| of.as_deref() == Some(user))
         }
         Erasure::Schedule => {
             let mut fields = Fields::of(&key);

@@ -101,7 +101,7 @@ pub(in crate::plan) fn update(
     start(context, table, statement, error)
 }
 
-/// Does the same as [`update`] for a DELETE.
+/// Does the same as [`update`] for a DELETE, but tries rounds first if the job would copy rows.
 pub(in crate::plan) fn delete(
     context: &Context<'_>,
     table: &Found<Table>,
@@ -159,14 +159,18 @@ impl Statement<'_> {
             Some("foreign keys of other tables may reference its rows")
         } else if !table.foreign_keys.is_empty() && self.set.is_some() {
             Some("the table has foreign keys")
-        } else if self.set.is_none()
-            && self.selection.is_some()
+        } else if self.is_partial_delete()
             && matches!(context.session.rounds, Some(Rounds::OnFullDisks))
         {
             Some("the disks have no room for a copy of the other rows")
         } else {
             self.obstacle_to_parts().or(self.obstacle)
         })
+    }
+
+    /// Returns true for a DELETE with a condition. Its job would copy all rows that stay.
+    fn is_partial_delete(&self) -> bool {
+        self.set.is_none() && self.selection.is_some()
     }
 
     /// Returns true if the statement, a default or a constraint may call `auth.jwt()`.
@@ -213,6 +217,11 @@ fn start(
     };
     if let Some(obstacle) = statement.obstacle(context, table)? {
         return without_job(obstacle, error);
+    }
+    if statement.is_partial_delete()
+        && let Some(plan) = rounds::instead_of_job(context, table)?
+    {
+        return Ok(plan);
     }
     // Wait for jobs that build an index or check for NULL, because they use the current keys of the
     // rows.

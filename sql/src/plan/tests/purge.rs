@@ -1,7 +1,9 @@
 //! Tests the job of DROP USER … PURGE.
 
+use storage::keys::Kind;
 use types::ErrorCode;
 use types::ids::JobId;
+use types::job::JobState;
 use types::limits::ROWS_AT_ONCE_MAX;
 
 use super::fixture::{Database, assert_error};
@@ -58,6 +60,38 @@ fn a_purge_waits_for_a_job_that_copies_the_rows() {
     database.end_job(rewrite).unwrap();
     database.end_job(purge).unwrap();
     assert!(!holds(&database, "xyzzy") && holds(&database, "kept"));
+}
+
+#[test]
+fn purges_wait_for_a_running_pass_and_then_share_the_next() {
+    let database = Database::with(&SCHEMA);
+    database.ok("root", "CREATE TOPIC later");
+    database.ok(
+        "root",
+        "ALTER TOPIC later ADD SOURCE own ON INSERT DELIVER AT (now() + interval '1 day')",
+    );
+    let step = |job| {
+        let plan = database.plan_job(job)?.plan;
+        database.apply(&plan.expectations, &plan.commands).unwrap();
+        Some(())
+    };
+    let steps = |job| std::iter::from_fn(|| step(job)).count();
+    let first = start(&database, "DROP USER nobody PURGE");
+    assert!(step(first).and(step(first)).is_some());
+    let jobs = ["ann", "carla", "dieter"].map(|name| {
+        database.ok("root", &WRITE.replace("ann", name));
+        let job = start(&database, &format!("DROP USER {name} PURGE"));
+        assert_eq!(steps(job), 2, "it removes the rows and then waits");
+        job
+    });
+    assert!(!holds(&database, "xyzzy") && holds(&database, "kept"));
+    let pass = 1 + steps(first);
+    assert_eq!(jobs.map(steps), [pass, 1, 1]);
+    assert!(
+        jobs.iter()
+            .all(|id| database.job(*id).unwrap().state == JobState::Done)
+    );
+    assert!(database.under(&Kind::Schedule.prefix()).is_empty());
 }
 
 #[test]

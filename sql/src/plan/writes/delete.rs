@@ -67,6 +67,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
             None => needed(&table.record, returning.as_ref()),
         },
     };
+    rounds::check_worthwhile(context, target)?;
     let Chunk { rows: stored, next } = match rounds::rows(context, target).await {
         Err(Failure::Refused(error)) if error.code == ErrorCode::ValueTooLarge => {
             return too_large(error);

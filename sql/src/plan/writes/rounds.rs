@@ -1,4 +1,4 @@
-//! UPDATE and DELETE of more rows than one plan holds, if no background job can run them.
+//! UPDATE and DELETE of more rows than one plan holds, without a background job.
 //!
 //! The statement runs in rounds, like several statements of one transaction. All rounds find their
 //! rows in the state before the statement, so none is changed twice. `released_keys.rs` lets
@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use sql_catalog::rounds::{Pass, Round, Rounds};
-use sql_query::{Chunk, ChunkSize, TargetRows, owner};
+use sql_catalog::rounds::{Round, Rounds};
+use sql_query::{Chunk, TargetRows, owner};
 use storage::keys::rows as keys;
-use types::Error;
 use types::schema::Table;
+use types::{Error, ErrorCode};
 
 use crate::limits::{ROUND_BYTES, ROUND_ROWS};
 use crate::plan::context::Context;
@@ -33,16 +33,47 @@ pub(in crate::plan) fn begin(
         error.message = format!("{}. It has this limit because {obstacle}", error.message);
         return Err(error.into());
     }
+    Ok(only(first(context, table)?))
+}
+
+/// Returns the plan that asks for the first round of a statement that a job could run too. Returns
+/// `None` if only the job can.
+pub(in crate::plan) fn instead_of_job(
+    context: &Context<'_>,
+    table: &Table,
+) -> Result<Option<Plan>> {
+    if !matches!(context.session.rounds, Some(Rounds::Possible)) || is_in_cycle(context, table)? {
+        return Ok(None);
+    }
+    Ok(Some(only(Round {
+        replaces_job: true,
+        ..first(context, table)?
+    })))
+}
+
+/// Returns `VALUE_TOO_LARGE` before the first round of a DELETE whose job is far cheaper, because
+/// it has little to copy. The caller of the planner then asks for that job.
+pub(super) fn check_worthwhile(context: &Context<'_>, target: TargetRows<'_>) -> Result<()> {
+    let (engine, session) = (&context.planner.engine, &context.session);
+    if let Some(Rounds::Running { before, round }) = session.rounds
+        && round.replaces_job
+        && round.ranges.get().is_none()
+        && engine.matches_nearly_all(&**before, target, session, context.params)?
+    {
+        let message = "the statement deletes nearly all rows, and needs a background job";
+        return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
+    }
+    Ok(())
+}
+
+fn first(context: &Context<'_>, table: &Table) -> Result<Round> {
     let owner = owner(table, &context.session);
     let may_lock = owner.is_some() || !context.permissions().is_bound(table)?;
-    Ok(only(Round {
+    Ok(Round {
         prefix: may_lock.then(|| keys::owner_prefix(table.storage_id(), owner)),
-        from: Vec::new(),
         rows: ROUND_ROWS,
-        changed: 0,
-        pass: Pass::Change,
-        owners: None,
-    }))
+        ..Round::default()
+    })
 }
 
 /// Returns true if the table references itself, perhaps through other tables.
@@ -64,7 +95,7 @@ fn is_in_cycle(context: &Context<'_>, table: &Table) -> Result<bool> {
 pub(in crate::plan) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
     match context.session.rounds? {
         Rounds::Running { round, .. } => Some(round),
-        Rounds::Possible | Rounds::OnFullDisks => None,
+        Rounds::Possible | Rounds::OnFullDisks | Rounds::GivenUp => None,
     }
 }
 
@@ -76,11 +107,7 @@ pub(super) async fn rows(context: &Context<'_>, target: TargetRows<'_>) -> Resul
         let rows = rows.await?;
         return Ok(Chunk { rows, next: None });
     };
-    let size = ChunkSize {
-        rows: round.rows,
-        bytes: ROUND_BYTES,
-    };
-    engine.matching_chunk(before, target, (&round.from, size), session, params)
+    engine.matching_chunk(before, target, (round, ROUND_BYTES), session, params)
 }
 
 /// Returns the number of rows that the statement has changed, with `rows` in this plan.

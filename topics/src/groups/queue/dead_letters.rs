@@ -18,6 +18,7 @@ use types::steps::Step;
 use super::index::Index;
 use super::records::{Item, Place};
 use super::repair::indexed_options;
+use crate::append::index_files;
 use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record;
 use crate::groups::steps::stored::{Stored, head_key, without_sender};
@@ -83,6 +84,7 @@ fn redrive_one(
     if origin.offset < index.cursor.next && index.get(origin.offset)?.is_none() {
         let key = keys::queues::redriven(place.0, place.1, place.2, origin.offset);
         let stored = copy.encode(&key);
+        index_files(index.batch, at, &key, &copy)?;
         index.batch.put(key, stored);
         let item = Item {
             is_redriven: true,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Failure;
-use sql_catalog::rounds::{Pass, Round, Rounds};
+use sql_catalog::rounds::{Round, Rounds};
 use sql_catalog::session::Session;
 use storage::keys::Kind;
 use storage::{Batch, Engine, Pair, Snapshot};
@@ -55,12 +55,8 @@ fn in_rounds(database: &Database, text: &str) -> Result<Answer, Error> {
     let mut transaction = Transaction::new(Arc::clone(&before));
     let (mut state, mut ordinal) = (Arc::clone(&before), 0);
     let mut round = Round {
-        prefix: None,
-        from: Vec::new(),
         rows: 3,
-        changed: 0,
-        pass: Pass::Change,
-        owners: None,
+        ..Round::default()
     };
     loop {
         let before = Arc::clone(&before);
@@ -151,16 +147,39 @@ fn keys_are_not_released_if_that_could_corrupt_rows() {
 }
 
 #[test]
-fn a_large_delete_copies_no_rows_on_full_disks() {
+fn a_large_delete_copies_rows_only_after_its_rounds_were_given_up() {
     let database = database("CREATE TABLE wide (k TEXT PRIMARY KEY)");
     for part in 0..4 {
         let rows = format!("SELECT repeat('{part}', 1000) || i FROM generate_series(1, 600) i");
         database.ok("root", &format!("INSERT INTO wide {rows}"));
     }
     let text = "DELETE FROM wide WHERE k > ''";
-    for (rounds, has_job) in [(Rounds::Possible, true), (Rounds::OnFullDisks, false)] {
+    for (rounds, has_job) in [
+        (Rounds::Possible, false),
+        (Rounds::GivenUp, true),
+        (Rounds::OnFullDisks, false),
+    ] {
         let plan = plan(&database, database.storage.snapshot(), text, &rounds).unwrap();
         assert_eq!(plan.job.is_some(), has_job);
         assert_eq!(plan.next_round.is_none(), has_job);
+    }
+}
+
+#[test]
+fn rounds_find_their_rows_by_keys_and_indexes() {
+    for condition in [
+        "id > 1 AND id < 9",
+        "id < 5 OR id > 6",
+        "code IN (1, 2, 4, 5, 7, 8, 10)",
+        "code > 2 AND id <> 6",
+        "code > 10",
+    ] {
+        for write in ["DELETE FROM t", "UPDATE t SET code = code + 100"] {
+            let (whole, parts) = (database(SOURCES), database(SOURCES));
+            let text = format!("{write} WHERE {condition}");
+            whole.ok("root", &text);
+            in_rounds(&parts, &text).unwrap();
+            assert_eq!(effects(&parts), effects(&whole), "{text}");
+        }
     }
 }

@@ -1,0 +1,32 @@
+//! The files of a release stay when their uses are indexed and their chunks move.
+
+use std::time::Duration;
+
+use cluster_tests::release::{Form, Release};
+use cluster_tests::{chunks, sound, wait};
+
+#[tokio::test]
+async fn the_files_of_a_release_survive_their_migration_and_the_sweeps_after_it() {
+    let release = Release(super::directory().join("f516a101"));
+    let mut cluster = release.unpack(Form::Stopped).await;
+    cluster.nodes_mut()[0].set("DUET_FILE_SWEEP_SECONDS", "1");
+    cluster.restart(&[0]).await;
+    let (data, log) = (cluster.nodes()[0].data_dir(), cluster.nodes()[0].log());
+    let what = "all chunks have moved, and three sweeps have used the index";
+    wait::until(what, Duration::from_secs(120), async || {
+        let (log, files) = (std::fs::read_to_string(&log).unwrap(), data.join("files"));
+        let mut stored = chunks::stored(&data).into_iter();
+        let have_moved = stored.all(|chunk| chunk.parent() != Some(&files));
+        (have_moved && log.matches(r#""indexed":true"#).count() >= 3).then_some(())
+    })
+    .await;
+    sound::assert_sound(&cluster).await;
+
+    let downloads = |answers: &str| -> Vec<String> {
+        let steps = answers.split("\n\n").map(str::to_owned);
+        steps.filter(|step| step.contains(" download ")).collect()
+    };
+    let then = downloads(&release.text(Form::Stopped.answers()));
+    assert_eq!(then.len(), 4);
+    assert_eq!(downloads(&release.run(&cluster, "read.txt").await), then);
+}

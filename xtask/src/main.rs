@@ -44,6 +44,7 @@ usage: cargo xtask COMMAND
                         --bugs NAME,NAME, --list, --no-control, --points --times N
   differential [ARGS]   build, then compare Duet's answers to SQL with PostgreSQL's; --minutes N,
                         --seed S, --first N, --refused
+  age [ARGS]            build, then fill a cluster and measure its upkeep while users chat; --gib N
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
                         --waiting N, --shapes one-key,many-keys,scheduled,waiting
   subscribers [ARGS]    build, then measure idle subscribers; --idle N, --rooms N
@@ -114,6 +115,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             | "chaos"
             | "planted"
             | "differential"
+            | "age"
             | "backlog"
             | "subscribers"
             | "bench"
@@ -161,7 +163,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             setup::ensure_reference()?;
             exec_test_program(&workspace, "differential", args)?;
         }
-        name @ ("backlog" | "subscribers") => {
+        name @ ("age" | "backlog" | "subscribers") => {
             prepare(&workspace)?;
             exec_test_program(&workspace, name, args)?;
         }

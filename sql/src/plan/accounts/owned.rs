@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::catalog::Found;
+use sql_catalog::catalog::{Found, versioned};
 use sql_catalog::failure::Result;
 use sql_query::{Keep, SystemReason, TargetRows};
 use storage::keys::{Kind, catalog, rows as keys};
@@ -16,7 +16,7 @@ use types::command::Expectation;
 use types::schema::{RowOp, Table};
 
 use crate::plan::context::Context;
-use crate::plan::draft::Draft;
+use crate::plan::draft::{Draft, within_plan};
 use crate::plan::messages::dropped_sources::cancel_messages;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
@@ -50,6 +50,9 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
             let mut as_owner = context.for_owner(Some(owner));
             as_owner.params = &[];
             delete_each(&as_owner, draft, &table).await?;
+            if table.record.ttl_seconds.is_some() {
+                remove_expired(&as_owner, draft, &table, &range)?;
+            }
         } else if has_rows || (context.in_transaction && !is_one_by_one) {
             draft.expect_unchanged(&table);
             remove_ranges(context, draft, &table.record, owner)?;
@@ -58,6 +61,36 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
             // range slows down later reads.
             draft.expect([Expectation::prefix_empty(rows)]);
         }
+    }
+    Ok(())
+}
+
+/// Removes the expired rows in a range, which [`delete_each`] does not see. Their later removal
+/// would be a change of the next user with this name.
+fn remove_expired(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Found<Table>,
+    range: &KeyRange,
+) -> Result<()> {
+    let mut writer = RowWriter::unchecked(context, table, SystemReason::Job)?;
+    let (read, all) = (
+        context.snapshot(),
+        writer.reader.access.clone().with_expired(),
+    );
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    for pair in read.scan(range, Direction::Forward) {
+        let (key, stored) = pair?;
+        if writer.reader.has_expired(versioned(&key, &stored)?.1) {
+            bytes += key.len() + stored.len();
+            within_plan(bytes)?;
+            let row = all.get(read, &key)?;
+            changes.extend(row.map(|before| RowChange::Expire { before }));
+        }
+    }
+    if !changes.is_empty() {
+        writer.write(&changes)?;
+        draft.append(writer.draft);
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Gets the documents of identity providers over HTTP.
 
-use std::error::Error;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -8,6 +7,7 @@ use service::auth::documents::Documents;
 use url::{Host, Url};
 
 use crate::limits::{PROVIDER_DOCUMENT_MAX_BYTES, PROVIDER_REQUEST_MAX_MS};
+use crate::outgoing::{causes, client};
 
 /// Gets documents with TLS, or from this machine. It follows no redirects.
 pub struct OverHttp;
@@ -36,15 +36,10 @@ pub fn check_url(text: &str) -> Result<Url, String> {
 
 async fn get(url: &str) -> Result<Vec<u8>, String> {
     let url = check_url(url)?;
-    let has_tls = url.scheme() == "https";
-    // Loading the system's certificates reads many files.
-    let client = tokio::task::spawn_blocking(move || client(has_tls)).await;
-    let client = client.map_err(|error| causes(&error))?;
-    let response = client
-        .map_err(|error| causes(&error))?
-        .get(url)
-        .send()
-        .await;
+    let timeout = Duration::from_millis(PROVIDER_REQUEST_MAX_MS);
+    let builder = reqwest::Client::builder().timeout(timeout);
+    let client = client(builder, url.scheme() == "https").await?;
+    let response = client.get(url).send().await;
     let mut response = response.map_err(|error| causes(&error))?;
     if !response.status().is_success() {
         return Err(format!("the status is {}", response.status()));
@@ -59,22 +54,4 @@ async fn get(url: &str) -> Result<Vec<u8>, String> {
         }
     }
     Ok(document)
-}
-
-fn client(has_tls: bool) -> reqwest::Result<reqwest::Client> {
-    // This fails if the provider of cryptography is already installed, which is fine.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let builder = reqwest::Client::builder()
-        .redirect(reqwest::redirect::Policy::none())
-        .timeout(Duration::from_millis(PROVIDER_REQUEST_MAX_MS));
-    match has_tls {
-        true => builder.build(),
-        false => builder.tls_certs_only([]).no_proxy().build(),
-    }
-}
-
-fn causes(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |&error| error.source());
-    let texts: Vec<String> = causes.map(ToString::to_string).collect();
-    texts.join(": ")
 }

@@ -205,3 +205,10 @@ pub const DEV_START_MAX_MS: u64 = 120_000;
 pub const DEV_STOP_MAX_MS: u64 = 3_000;
 /// Longest line that `duet dev` prints for a process. Beyond: the rest gets a line of its own.
 pub const DEV_LINE_MAX_BYTES: usize = 64 * KIB;
+
+/// Time for connecting to a `wake_url`. Beyond: the wake-up has failed.
+pub const WAKE_CONNECT_MAX_MS: u64 = 10_000;
+/// Time for a wake-up with its response, in which the function works. Beyond: it has failed.
+pub const WAKE_REQUEST_MAX_MS: u64 = 15 * 60_000;
+/// Maximum size of the response to a wake-up. Beyond: the node closes the connection.
+pub const WAKE_RESPONSE_MAX_BYTES: usize = 64 * 1024;

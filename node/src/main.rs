@@ -17,10 +17,12 @@ mod http;
 mod limits;
 mod logging;
 mod metrics;
+mod outgoing;
 mod pg_listener;
 mod private;
 mod serve;
 mod tls;
+mod wake_ups;
 
 use std::io::Write;
 use std::path::PathBuf;

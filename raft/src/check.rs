@@ -43,7 +43,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
-        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse => {
+        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse
+        | Child => {
             return None;
         }
     })

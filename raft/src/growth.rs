@@ -28,7 +28,10 @@ pub fn grows(envelope: &Envelope) -> bool {
     kinds().any(|kind| match kind {
         CommandKind::Write(write) => write_grows(write, &absent),
         CommandKind::JobStep(step) => !step.entries.is_empty(),
-        CommandKind::Publish(_) | CommandKind::Redrive(_) | CommandKind::StoreStep(_) => true,
+        CommandKind::Publish(_)
+        | CommandKind::Redrive(_)
+        | CommandKind::StoreStep(_)
+        | CommandKind::Spawn(_) => true,
         CommandKind::Notify(notify) => notify.signal.is_some(),
         _ => false,
     })

@@ -8,6 +8,7 @@ use crate::audit;
 use crate::backup::BackupService;
 use crate::consensus::Consensus;
 use crate::services::Services;
+use crate::topics::WakeSender;
 
 /// Gives a node access to its services for background work. These calls check no rights. The HTTP
 /// and PostgreSQL servers run requests of clients, so they must not get this value.
@@ -27,7 +28,7 @@ impl Background {
 
     /// Starts the tasks of the services, which end when the node stops. Some of them only have work
     /// on the leader.
-    pub fn start(&self) {
+    pub fn start(&self, wake_sender: Arc<dyn WakeSender>) {
         let Services {
             sql, topics, files, ..
         } = &*self.services;
@@ -35,6 +36,7 @@ impl Background {
         tokio::spawn(topics.clone().keep_retention());
         tokio::spawn(topics.clone().remove_unused_groups());
         tokio::spawn(topics.clone().tend_groups());
+        tokio::spawn(topics.clone().send_wake_ups(wake_sender));
         tokio::spawn(sql.jobs().clone().send_due_messages());
         for section in AuditSection::ALL {
             tokio::spawn(audit::keep_retention(self.consensus.clone(), section));

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use sql::query::{
     ActivityRow, ActivityScope, ClusterRow, GroupRow, PendingScan, SystemFacts, TopicOffsetRow,
+    WakeUpStatus,
 };
 use sql::{Catalog, Entropy};
 use storage::Read;
@@ -190,6 +191,7 @@ impl SystemFacts for ClusterFacts {
             scope: scope.clone(),
             cancel: None,
             unlisted: false,
+            wake_ups: false,
         };
         Ok(self.inspector.ask(question, self.silent_members())?.rows)
     }
@@ -199,8 +201,22 @@ impl SystemFacts for ClusterFacts {
             scope: ActivityScope::All,
             cancel: None,
             unlisted: true,
+            wake_ups: false,
         };
         Ok(self.inspector.ask(question, BTreeSet::new())?.unlisted)
+    }
+
+    fn wake_ups(&self) -> types::Result<Vec<WakeUpStatus>> {
+        let question = Inspection {
+            scope: ActivityScope::All,
+            cancel: None,
+            unlisted: false,
+            wake_ups: true,
+        };
+        Ok(self
+            .inspector
+            .ask(question, self.silent_members())?
+            .wake_ups)
     }
 
     fn cancel(&self, pid: i32, scope: &ActivityScope) -> types::Result<bool> {
@@ -208,6 +224,7 @@ impl SystemFacts for ClusterFacts {
             scope: scope.clone(),
             cancel: Some(pid),
             unlisted: false,
+            wake_ups: false,
         };
         // Ask all members, because one that was silent a moment ago may run the statement.
         Ok(self.inspector.ask(question, BTreeSet::new())?.is_cancelled)

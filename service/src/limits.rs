@@ -426,3 +426,20 @@ pub const LISTED_DEADLINE_MAX_MS: u64 = 10_000;
 pub const UNLISTED_MAX_BYTES: usize = 1 << 20;
 /// Same as [`UNLISTED_MAX_BYTES`], for their number.
 pub const UNLISTED_MAX: usize = 1_000;
+
+/// Shortest time between two searches for groups that have got a `wake_url`.
+pub const WAKE_SEARCH_INTERVAL_MS: u64 = 500;
+/// Shortest time between two wake-ups of a group.
+pub const WAKE_INTERVAL_MS: u64 = 250;
+/// Time after a claim in which its consumer is expected to ask again, so no wake-up is sent.
+pub const WAKE_QUIET_MS: u64 = 1_000;
+/// Time that a function gets to start and claim messages. After it, another wake-up is sent.
+pub const WAKE_START_MS: u64 = 5_000;
+/// Delay after a failed wake-up. It doubles with each further one that leads to no claim.
+pub const WAKE_BACKOFF_MS: u64 = 1_000;
+/// Longest such delay.
+pub const WAKE_BACKOFF_MAX_MS: u64 = 60_000;
+/// Maximum number of in-flight wake-ups of a group. Beyond: the next one waits.
+pub const WAKE_GROUP_REQUESTS_MAX: u64 = 8;
+/// Maximum number of in-flight wake-ups of a node. Beyond: the next one fails, and is repeated.
+pub const WAKE_REQUESTS_MAX: usize = 512;

@@ -174,3 +174,10 @@ pub const TRANSACTION_USER_NOTIFIES_MAX: usize = 10;
 
 /// Maximum number of the entries of the allow list. Beyond: 400 `INVALID_INPUT`.
 pub const ALLOWED_STATEMENTS_MAX: usize = 1_000;
+
+/// Maximum length of a `wake_url`. Beyond: 400 `INVALID_INPUT`.
+pub const WAKE_URL_MAX_BYTES: usize = 2_048;
+/// Minimum length of the key in a `wake_secret`. Below: 400 `INVALID_INPUT`.
+pub const WAKE_KEY_MIN_BYTES: usize = 24;
+/// Maximum length of the key in a `wake_secret`. Beyond: 400 `INVALID_INPUT`.
+pub const WAKE_KEY_MAX_BYTES: usize = 64;

@@ -138,6 +138,9 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (SCHEDULE.changed(b"pk"), "000118000000020000000403706b"),
         (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
         (catalog::file_use(types::file::FileId { period: 2, number: [3; 16] }, b"pk"), "0001390000000203030303030303030303030303030303706b"),
+        (storage::keys::children::link((1, "g", 2), 3), "00013a0100000001670001000000020000000000000003"),
+        (storage::keys::children::member(&storage::keys::children::family((1, "g", 2), 3), (4, "h", 5), 6), "00013a020000000167000100000002000000000000000300000004680001000000050000000000000006"),
+        (storage::keys::children::review((1, "g", 2)), "00013a030000000167000100000002"),
         (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
         (changes::log(2), "00011900000002"),
         (changes::period(2, version(3, 4)), "00011a00000002000000000000000300000004"),
@@ -315,4 +318,10 @@ fn prefixes_match_only_keys_of_the_same_name() {
     assert!(rows::row(2, Some("ann"), [&text("k")]).starts_with(&owner));
     assert!(!rows::row(2, Some("anna"), [&text("k")]).starts_with(&owner));
     assert!(!rows::row(2, None, [&text("k")]).starts_with(&owner));
+}
+
+#[test]
+fn the_key_of_a_load_names_no_partition() {
+    let prefix = storage::keys::queues::loads_prefix(1, "g");
+    assert_eq!(types::file::hex(&prefix), "00012f00000001670001ffffffff05");
 }

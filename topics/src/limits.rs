@@ -73,6 +73,23 @@ pub const JOBS_ATTEMPTS_MAX: usize = 1_000;
 /// Time for which a lease lasts after its last message was cancelled.
 pub const CANCEL_GRACE_MS: u64 = 10_000;
 
+// ---- Child jobs -------------------------------------------------------------------------------
+
+/// Maximum number of a child's ancestors. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const CHILD_DEPTH_MAX: u32 = 8;
+/// Maximum number of a job's unfinished descendants, all of which a cancel ends in its own commit.
+/// Beyond: 400 `VALUE_TOO_LARGE`.
+pub const DESCENDANTS_MAX: u64 = 5_000;
+/// Size of the outcomes of a job's children together. Beyond: a child with a result has failed.
+pub const OUTCOMES_MAX_BYTES: usize = 4 * MIB;
+/// Size of the error in an outcome. Beyond: it is cut off.
+pub const OUTCOME_ERROR_MAX_BYTES: usize = KIB;
+/// Maximum number of children that the waits of one command name. Beyond: 400 `INVALID_INPUT`.
+pub const JOINED_MAX: usize = 10_000;
+/// Maximum number of children that one command examines after their group has lost messages. The
+/// next one continues.
+pub const REVIEW_MAX: usize = 100;
+
 // ---- The history of deliveries ----------------------------------------------------------------
 
 /// Maximum number of the steps and waits that a delivery lists. Beyond: it only counts them.

@@ -23,6 +23,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 use storage::{Error, chain};
+use types::children::Lineage;
 use types::command::NO_TABLE;
 use types::ids::{Offset, PartitionId, TableId, TopicId, Version, WallTimeUs};
 use types::schema::{PayloadMode, RowOp};
@@ -80,6 +81,17 @@ pub struct Notes {
     /// The `traceparent` of the write, or empty.
     #[prost(string, tag = "4")]
     pub traceparent: String,
+    /// The ancestors, if a job has spawned the message.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub lineage: Option<Box<Lineage>>,
+}
+
+impl Notes {
+    /// Returns the ancestors if the message is a child for this group. A dead letter is none.
+    pub fn lineage_in(&self, group: &str) -> Option<&Lineage> {
+        let lineage = self.lineage.as_deref();
+        lineage.filter(|of| of.group == group && self.origin.is_none())
+    }
 }
 
 /// The place and the reason of a dead letter's failure.
@@ -205,14 +217,15 @@ impl Message<'_> {
         })
     }
 
-    /// Returns the wall time at which the content was written. That of a dead letter is earlier
-    /// than the message's own.
+    /// Returns the wall time at which the content was written. That of a dead letter or a child is
+    /// earlier than the message's own.
     ///
     /// # Errors
     /// Those of [`Message::notes`].
     pub fn written_at(&self) -> storage::Result<WallTimeUs> {
-        let origin = self.notes()?.origin;
-        Ok(origin.map_or(self.wall_time, |origin| origin.wall_time))
+        let notes = self.notes()?;
+        let appended = notes.origin.map_or(self.wall_time, |of| of.wall_time);
+        Ok(notes.lineage.map_or(appended, |of| of.written_at))
     }
 
     /// Wall time of the log entry, in ms since 1970.

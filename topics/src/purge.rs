@@ -8,6 +8,7 @@ use storage::{Batch, Read, Result, keys};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 
+pub use crate::groups::children::losses::purge as child;
 pub use crate::groups::history::purge as delivery;
 use crate::groups::steps::stored::{Head, Stored, without_sender};
 use crate::groups::{erased, record};

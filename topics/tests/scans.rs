@@ -141,6 +141,7 @@ impl World {
             offsets: Vec::new(),
             consumer_id: String::new(),
             strict: false,
+            result: None,
         };
         self.apply(|batch, at| groups::ack(batch, at, &ack))
             .unwrap();
@@ -172,6 +173,7 @@ impl World {
         };
         let wait = Wait {
             others: Vec::new(),
+            children: Vec::new(),
             message,
             name: "sleep".to_owned(),
             signal: None,

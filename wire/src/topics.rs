@@ -231,6 +231,24 @@ pub struct Delivery {
     /// Context. Absent if the write had none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,
+    /// The job that has spawned the message. Present only for the group whose outcome it gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Parent>,
+}
+
+/// The parent of a child job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Parent {
+    /// Name of the parent's topic.
+    pub topic: String,
+    /// The parent's consumer group.
+    pub group: String,
+    /// Partition of the parent's message.
+    pub partition_id: u32,
+    /// Offset of the parent's message.
+    pub offset: u64,
+    /// The name of the step that has spawned the child.
+    pub name: String,
 }
 
 /// A payload in a response.

@@ -48,6 +48,7 @@ use crate::metrics::{Scrape, Sources};
 use crate::pg_listener::PgListener;
 use crate::tls::reload::Listeners;
 use crate::tls::{self, Acceptor};
+use crate::wake_ups::HttpWakeSender;
 
 /// Runs a node until it receives a signal or fails.
 pub fn run(config: Config) -> ExitCode {
@@ -158,7 +159,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         dispatcher: dispatcher.clone(),
         requests: front.admission().slots().clone(),
     });
-    background.start();
+    background.start(Arc::new(HttpWakeSender::default()));
     let edge = Edge {
         dispatcher,
         readiness: readiness.clone(),

@@ -126,6 +126,7 @@ fn name_and_topic(kind: &CommandKind) -> Option<(String, Option<TopicId>)> {
         TendGroup(of) => of_group("upkeep", of.topic_id, &of.group),
         ArrangeGroup(of) => of_group("new index", of.topic_id, &of.group),
         StoreStep(of) => of_group("STEP", of.message.topic_id, &of.message.group),
+        Spawn(of) => of_group("SPAWN", of.message.topic_id, &of.message.group),
         Wait(of) => of_group("WAIT", of.message.topic_id, &of.message.group),
         Notify(of) => ("SIGNAL or CANCEL".to_owned(), Some(of.topic_id)),
         ClearTopic(of) => ("CLEAR".to_owned(), Some(of.topic_id)),

@@ -401,6 +401,7 @@ fn run(
         Extend(extend) => groups::extend(batch, context.next(), extend)?,
         Fence(fence) => topics::groups::fence(batch, context.next(), fence)?,
         StoreStep(step) => topics::groups::store_step(batch, context.next(), step)?,
+        Spawn(spawn) => topics::groups::spawn(batch, context.next(), spawn)?,
         Wait(wait) => topics::groups::wait(batch, context.next(), wait)?,
         Notify(notify) => topics::groups::notify(batch, context.next(), notify)?,
         Release(release) => groups::release(batch, context.next(), release)?,

@@ -19,6 +19,7 @@ pub(super) fn run(
             Some(Kind::Message) => topics::purge::message(batch, at, user, key)?,
             Some(Kind::Redriven) => topics::purge::redriven(batch, at, user, key)?,
             Some(Kind::Step) => topics::purge::step(batch, at, user, key)?,
+            Some(Kind::Child) => topics::purge::child(batch, at, user, key)?,
             Some(Kind::DeadLetter) => topics::purge::dead_letter(batch, user, key)?,
             Some(Kind::Delivery) => topics::purge::delivery(batch, user, key)?,
             Some(Kind::Change) => topics::changes::purge(batch, user, key)?,

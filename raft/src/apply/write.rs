@@ -35,6 +35,7 @@ pub(super) fn run(
         if Kind::of(&range.start) == Some(Kind::Group) {
             topics::groups::forget_steps(batch, &range.start)?;
             topics::groups::forget_history(batch, &range.start)?;
+            topics::groups::review_children(batch, &range.start, "its group was dropped")?;
         }
         if Feature::ScheduledRanges.is_in(context.apply_version) {
             delete_due_times(batch, &range)?;

@@ -16,17 +16,19 @@ use sql::{
 use storage::keys::{Kind, meta, topics as topic_keys};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Snapshot};
+use topics::ApplyContext;
 use types::ErrorCode;
 use types::cell::to_text;
 use types::command::{
     APPLY_VERSION, Ack, Claim, Command, CommandKind, Entry, Envelope, Expectation, Position,
 };
 use types::file::{FileId, FileRecord};
-use types::ids::{JobId, LeaseTimeMs, LogIndex, WallTimeUs};
+use types::ids::{JobId, LeaseTimeMs, LogIndex, Version, WallTimeUs};
 use types::job::{Job, JobWork};
 use types::outcome::{CommandResult, Outcome, Rejection};
 use types::schema::{Namespace, Role, ScramVerifier, Topic};
 use types::state_time::StateTime;
+use types::steps::StepState;
 
 use super::script::{Action, Case};
 use super::steps::{envelope, job_step, of_plan};
@@ -65,6 +67,7 @@ impl Planned {
 /// An envelope that apply has accepted.
 pub struct Commit {
     pub commands: Vec<(Command, CommandResult)>,
+    pub at: ApplyContext,
     pub before: Arc<dyn Snapshot>,
     pub after: Arc<dyn Snapshot>,
 }
@@ -183,6 +186,11 @@ impl Database {
             true => &self.granted,
             false => &self.lease,
         }
+    }
+
+    /// Lets `$lease` follow the claims of this copy.
+    pub fn forget_lease(&mut self) {
+        self.lease.clear();
     }
 
     pub fn check(&self) -> Checked<()> {
@@ -425,6 +433,9 @@ impl Database {
                     planned.answer += &self.granted(&applied.results).join(", ");
                     if let [CommandResult::Step(step)] = &applied.results[..] {
                         planned.answer += &format!("{:?}", step.state());
+                        if step.state() == StepState::Joined {
+                            planned.answer += &step.result.replace('"', "");
+                        }
                     }
                 }
                 Outcome::Rejected(Rejection::Refused { error, .. }) => {
@@ -558,6 +569,15 @@ impl Database {
             let commands = entry.envelopes.remove(0).commands.into_iter();
             commits.push(Commit {
                 commands: commands.zip(applied.results.clone()).collect(),
+                at: ApplyContext {
+                    version: Version {
+                        index: self.index,
+                        ordinal: 0,
+                    },
+                    lease_time: entry.lease_time,
+                    wall_time: entry.wall_time,
+                    apply_version: entry.apply_version,
+                },
                 before,
                 after: self.storage.snapshot(),
             });

@@ -67,7 +67,7 @@ groups! {
         Sources: AddSource, DropSource;
         Schedules: ChangeSchedule;
         Messages: Publish, ClearTopic;
-        Leases: Consume, Ack, Nack, Extend, Fence, StoreStep, Wait, Notify;
+        Leases: Consume, Ack, Nack, Extend, Fence, StoreStep, Spawn, Wait, Notify;
         Groups: DefineGroup, ResetGroup, DropGroup;
         DeadLetters: Redrive;
     }

@@ -143,6 +143,7 @@ impl Outcome {
 }
 
 fn set_up(database: &mut Database, cases: &[Case]) {
+    database.forget_lease();
     for case in cases {
         let reply = database.run(case);
         assert!(matches!(reply, Ok(Ok(_))), "{case}: {reply:?}");

@@ -90,7 +90,9 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         // The checker and the consumers cover these.
         Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | Redriven | Cursor
         | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
-        | IdempotencyAge | Staged | BulkAudit | UserBytes | Delivery | FileUse => return None,
+        | IdempotencyAge | Staged | BulkAudit | UserBytes | Delivery | FileUse | Child => {
+            return None;
+        }
     };
     Some((kind, key, value))
 }

@@ -1,4 +1,4 @@
-//! Asks all members for their activity or their unlisted statements, or to cancel a statement.
+//! Asks all members for their activity, unlisted statements or wake-ups, or to cancel a statement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use raft::Raft;
 use serde::{Deserialize, Serialize};
 use sql::allow_list::UnlistedStatement;
-use sql::query::{ActivityRow, ActivityScope};
+use sql::query::{ActivityRow, ActivityScope, WakeUpStatus};
 use tokio::sync::mpsc;
 use types::ids::NodeId;
 use types::{Error, ErrorCode, Result};
@@ -36,6 +36,9 @@ pub struct Inspection {
     /// True to list the statements that the allow list lacks, instead of the activity.
     #[serde(default)]
     pub unlisted: bool,
+    /// True to list the status of wake-ups, instead of the activity.
+    #[serde(default)]
+    pub wake_ups: bool,
 }
 
 /// The response of [`Inspect`].
@@ -48,6 +51,9 @@ pub struct Inspected {
     /// The statements that the allow list lacks.
     #[serde(default)]
     pub unlisted: BTreeSet<UnlistedStatement>,
+    /// The status of wake-ups, which only the leader has.
+    #[serde(default)]
+    pub wake_ups: Vec<WakeUpStatus>,
 }
 
 impl Handler for Inspect {
@@ -71,6 +77,7 @@ impl Handler for Inspect {
             scope,
             cancel,
             unlisted,
+            wake_ups,
         }): Json<Inspection>,
         context: CallContext<'_>,
     ) -> HandlerResult<Inspected> {
@@ -82,6 +89,7 @@ impl Handler for Inspect {
                 inspected.is_cancelled =
                     service.activity.cancel(pid, &scope) || service.open.end_idle(pid, &scope);
             }
+            None if wake_ups => inspected.wake_ups = service.topics.wake_up_status(),
             None if unlisted => {
                 let view = service
                     .consensus
@@ -179,6 +187,7 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
         {
             all.rows.extend(one.rows);
             all.unlisted.extend(one.unlisted);
+            all.wake_ups.extend(one.wake_ups);
             all.is_cancelled = one.is_cancelled;
         }
     }

@@ -148,14 +148,16 @@ impl SqlService {
         &self,
         statements: &[Statement],
     ) -> Result<(), CallFailure> {
-        let is_new = |of: &Statement| {
-            matches!(of, Statement::StoreStep(_)) || of.runs_alone() || of.notifies()
+        let needs = |of: &Statement| match of {
+            Statement::Spawn(_) => Feature::Children.version(),
+            Statement::StoreStep(_) => Feature::Steps.version(),
+            _ if of.runs_alone() || of.notifies() => Feature::Steps.version(),
+            _ => 0,
         };
-        if statements.iter().any(is_new)
+        if let Some(needs @ 1..) = statements.iter().map(needs).max()
             && let Some(have) = self.consensus.raft().common_apply_version()
-            && !Feature::Steps.is_in(have)
+            && have < needs
         {
-            let needs = Feature::Steps.version();
             let too_old = ProposeError::NotAllCanApply { needs, have };
             self.consensus.outcome(Err(too_old))?;
         }

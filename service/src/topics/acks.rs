@@ -339,6 +339,7 @@ fn ack_command(request: &AckRequest, topic: &Topic) -> Result<CommandKind> {
         offsets: request.offsets.clone().unwrap_or_default(),
         consumer_id: request.consumer_id.clone().unwrap_or_default(),
         strict: false,
+        result: None,
     }))
 }
 

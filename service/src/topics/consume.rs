@@ -300,6 +300,7 @@ impl TopicService {
         let end = grant.ranges.last().map_or(0, |(_, end, _)| *end);
         let next_offset = messages.last().map_or(end, |m| m.offset + 1);
         let reading = Reading {
+            group: Some(lease.group.clone()),
             topic,
             partition: grant.partition,
             messages,

@@ -117,6 +117,7 @@ impl TopicService {
             let (lease, now) = (&won.held.lease, Instant::now());
             self.claims.grant(&caller.user, id, lease, now)?;
         }
+        self.wake_ups.note_claim(topic.id, &won.held.lease.group);
         let lease_now = self.consensus.raft().now().lease_time;
         let reply = ClaimReply {
             index: won.index,

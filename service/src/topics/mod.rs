@@ -6,7 +6,7 @@
 //! `abandoned.rs`). Acks, nacks and lease extensions are proposed at the leader (`acks.rs`). The
 //! leader also removes old messages and unused groups (`retention.rs`, `idle_groups.rs`), ends
 //! expired leases (`tending.rs`), and records the lease time in the log while there are leases
-//! (`lease_time.rs`).
+//! (`lease_time.rs`). It calls the URL of a group whose messages nobody asks for (`wake_ups/`).
 
 mod abandoned;
 mod acks;
@@ -27,6 +27,7 @@ mod retention;
 mod stream;
 mod tending;
 mod waiting;
+mod wake_ups;
 mod wire;
 
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use types::{Error, ErrorCode, Result};
 
 use self::abandoned::RecentClaims;
 use self::queues::GroupQueues;
+use self::wake_ups::WokenGroups;
 use super::access::Accounts;
 use super::call::Call;
 use super::consensus::{Consensus, View};
@@ -61,6 +63,7 @@ pub use self::read::ReadRequest;
 pub use self::release::{Held, LeaseReturn, Release, still_held};
 pub use self::render::dead_letter;
 pub use self::stream::{MessageStream, STREAM, StreamRequest};
+pub use self::wake_ups::{WakeRequest, WakeSender};
 pub use self::wire::{ClaimRequest, GrantWire, ReleaseRequest, Start};
 #[cfg(test)]
 pub(crate) use self::{claim::claim_envelope, retention::first_cut};
@@ -74,6 +77,7 @@ pub struct TopicService {
     readiness: Readiness,
     queues: GroupQueues,
     claims: RecentClaims,
+    wake_ups: WokenGroups,
     /// The definitions of the tables whose rows are in messages.
     definitions: Arc<Definitions>,
     /// Open streams, by user.
@@ -101,6 +105,7 @@ impl TopicService {
             readiness,
             queues: GroupQueues::default(),
             claims: RecentClaims::new(&roles),
+            wake_ups: WokenGroups::default(),
             definitions: Arc::default(),
             streams: Shares::of_users(STREAMS_OPEN_MAX, &roles),
             long_poll_max,

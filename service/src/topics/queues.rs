@@ -22,6 +22,15 @@ type Queues = HashMap<(TopicId, String, Option<PartitionId>), Weak<Queue>>;
 const QUEUES_SWEPT_AT: usize = 1_024;
 
 impl GroupQueues {
+    /// Returns true if a consumer waits for messages of any partition.
+    pub fn has_consumer(&self, topic: TopicId, group: &str) -> bool {
+        let key = (topic, group.to_owned(), None);
+        let queues = self.0.lock();
+        queues
+            .get(&key)
+            .is_some_and(|queue| queue.strong_count() > 0)
+    }
+
     /// Returns the queue for a partition, or for any partition.
     pub fn of(&self, topic: TopicId, group: &str, partition: Option<PartitionId>) -> Arc<Queue> {
         let key = (topic, group.to_owned(), partition);

@@ -38,6 +38,8 @@ pub struct ReadRequest {
 
 /// The result of a read.
 pub struct Reading {
+    /// The group that has leased the messages, if any.
+    pub group: Option<String>,
     /// The topic.
     pub topic: Arc<Topic>,
     /// The partition.
@@ -225,6 +227,7 @@ impl TopicService {
         let has_more = next_offset < tail.next;
         let partition = request.partition;
         Ok(Reading {
+            group: None,
             topic,
             partition,
             messages,

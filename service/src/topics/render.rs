@@ -14,7 +14,7 @@ use types::grant::Privilege;
 use types::ids::TableId;
 use types::schema::{Column, PayloadMode, RowOp};
 use wire::results::SchemaField;
-use wire::topics::{DeadLetter, Deliveries, Delivery, Op, Payload, PayloadFormat};
+use wire::topics::{DeadLetter, Deliveries, Delivery, Op, Parent, Payload, PayloadFormat};
 
 use super::TopicService;
 use super::read::Reading;
@@ -33,7 +33,11 @@ impl TopicService {
     pub(super) fn render(&self, reading: &Reading, format: Format<'_>) -> Result<Deliveries> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
-        let place = (topic_id.as_str(), reading.partition);
+        let place = (
+            topic_id.as_str(),
+            reading.group.as_deref(),
+            reading.partition,
+        );
         let (mut schemas, mut shown) = (Schemas::default(), BTreeMap::new());
         let render = |fetched: &Fetched| -> storage::Result<Delivery> {
             let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
@@ -125,13 +129,14 @@ fn result_column(column: &Column) -> ResultColumn {
 
 fn rendered(
     renderer: &mut Renderer<'_>,
-    (topic_id, partition_id): (&str, u32),
+    (topic_id, group, partition_id): (&str, Option<&str>, u32),
     fetched: &Fetched,
     format: PayloadFormat,
 ) -> storage::Result<Delivery> {
     let message = fetched.message()?;
     let payload = renderer.payload(&message)?;
     let notes = message.notes()?;
+    let lineage = group.and_then(|group| notes.lineage_in(group)).cloned();
     Ok(Delivery {
         topic_id: topic_id.to_owned(),
         partition_id,
@@ -154,6 +159,13 @@ fn rendered(
         dead_letter: dead_letter(&message)?,
         writer: Some(notes.writer).filter(|writer| !writer.is_empty()),
         traceparent: Some(notes.traceparent).filter(|trace| !trace.is_empty()),
+        parent: lineage.map(|of| Parent {
+            topic: of.parent.topic,
+            group: of.parent.group,
+            partition_id: of.parent.partition,
+            offset: of.parent.offset,
+            name: of.name,
+        }),
     })
 }
 

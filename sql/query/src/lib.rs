@@ -56,7 +56,7 @@ pub use system::rows::access_level;
 pub use system::rows::column_default;
 pub use system::{
     ActivityRow, ActivityScope, ClusterRow, GroupRow, PendingScan, SystemFacts, TopicOffsetRow,
-    table_columns, table_names,
+    WakeUpStatus, table_columns, table_names,
 };
 pub use tables::keys::key_of_result;
 pub use tables::row_filter::{Ground, PolicySet, RowFilter};

@@ -76,7 +76,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Meta | Node | NodeNonce | ChangeLog | Change | LastChange | Message | Tail | DeadLetter
         | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue
         | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Idempotency
-        | IdempotencyAge | Staged | Delivery | FileUse => {
+        | IdempotencyAge | Staged | Delivery | FileUse | Child => {
             return None;
         }
     })

@@ -61,7 +61,7 @@ impl Rule {
             // Only apply writes these, mostly without a version. Commands read them again.
             Meta | Change | LastChange | Message | Tail | DeadLetter | Redriven | Cursor
             | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
-            | IdempotencyAge | Staged | Delivery | FileUse => Rule::Nothing,
+            | IdempotencyAge | Staged | Delivery | FileUse | Child => Rule::Nothing,
         }
     }
 }

@@ -226,6 +226,7 @@ impl Planner {
             Statement::Extend(extend) => groups::extend(context, extend),
             Statement::Fence(fence) => groups::fence(context, fence),
             Statement::StoreStep(step) => steps::step(context, step),
+            Statement::Spawn(spawn) => steps::spawn(context, spawn),
             Statement::ChangeAllowList(change) => allow_list::change(context, change),
             Statement::Wait(wait) => steps::wait(context, wait),
             Statement::Notify(notify) => steps::notify(context, notify),

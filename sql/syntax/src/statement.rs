@@ -203,6 +203,8 @@ pub enum Statement {
     ChangeAllowList(ChangeAllowList),
     /// STEP.
     StoreStep(Box<StoreStep>),
+    /// SPAWN.
+    Spawn(Box<Spawn>),
     /// SHOW STEPS.
     ShowSteps(LeasedMessage),
     /// WAIT.
@@ -643,6 +645,8 @@ pub struct Ack {
     pub partition: Given<PartitionId>,
     /// The messages to acknowledge.
     pub what: AckTarget,
+    /// RESULT: the result of a child, as JSON.
+    pub result: Option<GivenValue>,
 }
 
 /// The messages that an ACK acknowledges.

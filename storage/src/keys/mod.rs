@@ -61,6 +61,7 @@
 //! | LastDrop | 55 | SHA-256 of a user name (32 bytes) | version |
 //! | Delivery | 56 | topic id, group, see [`history`] | `types::history::Delivery`, or empty |
 //! | FileUse | 57 | upload period (u32), number (16 bytes), key of a row or message | version |
+//! | Child | 58 | see [`children`] | see `topics::groups` |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -76,6 +77,7 @@
 
 pub mod catalog;
 pub mod changes;
+pub mod children;
 pub mod cron;
 pub mod encoding;
 pub mod history;
@@ -208,6 +210,8 @@ pub enum Kind {
     Delivery = 56,
     /// The rows and messages that use a file, or did so since the last sweep.
     FileUse = 57,
+    /// The child jobs that have no outcome yet.
+    Child = 58,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -224,7 +228,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 55] = [
+    pub const ALL: [Kind; 56] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -280,6 +284,7 @@ impl Kind {
         Kind::LastDrop,
         Kind::Delivery,
         Kind::FileUse,
+        Kind::Child,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.
@@ -301,6 +306,7 @@ impl Kind {
             | Kind::LastChange
             | Kind::QueueIndex
             | Kind::Step
+            | Kind::Child
             | Kind::Delivery => Family::Rows,
             Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,

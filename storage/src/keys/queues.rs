@@ -21,6 +21,10 @@ pub enum Part {
     Lane = 2,
     /// The end of a message's delay.
     Delay = 3,
+    /// The lanes of one user, by the hash of the name.
+    Share = 4,
+    /// The number of one user's leased messages, by the same hash. See [`loads_prefix`].
+    Load = 5,
 }
 
 /// The key of a group's options.
@@ -41,6 +45,11 @@ pub fn part_prefix(topic: TopicId, group: &str, partition: PartitionId, part: Pa
     let mut key = group_partition_prefix(Kind::QueueIndex, topic, group, partition);
     key.push(part as u8);
     key
+}
+
+/// The prefix of a group's loads. They count over all partitions, so their keys name none of them.
+pub fn loads_prefix(topic: TopicId, group: &str) -> Vec<u8> {
+    part_prefix(topic, group, PartitionId::MAX, Part::Load)
 }
 
 /// The key with this number after a prefix, such as a [`part_prefix`].

@@ -3,10 +3,12 @@
 use prost::Message as _;
 use storage::check::{Fields, under, violation};
 use storage::{Result, ensure, keys};
+use types::history::DeadLetterPlace;
 use types::queue::DeadLetterMark;
 
 use super::state::State;
 use crate::Tail;
+use crate::groups::children::check as children;
 use crate::message::decode;
 
 pub(super) fn message(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
@@ -96,5 +98,10 @@ pub(super) fn dead_letter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resul
         "the message is no dead letter of group {:?}",
         mark.group
     );
-    Ok(())
+    let here = Some(DeadLetterPlace {
+        topic_id: topic,
+        partition,
+        offset,
+    });
+    (mark.steps.iter()).try_for_each(|step| children::step(state, step, |link| link.letter == here))
 }

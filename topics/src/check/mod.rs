@@ -11,6 +11,7 @@ pub use self::state::Definitions;
 use self::state::State;
 use crate::changes::check as changes;
 use crate::groups::check as groups;
+use crate::groups::children::check as children;
 use crate::groups::history::check as history;
 use crate::groups::queue::check as queues;
 use crate::groups::steps::check as steps;
@@ -53,6 +54,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Redriven => queues::redriven,
         Step => steps::step,
         Cancel => steps::cancel,
+        Child => children::record,
         Delivery => history::delivery,
         MessageLimit => message_limits::check_limit,
         MessageCount => message_limits::check_count,

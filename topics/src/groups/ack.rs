@@ -71,7 +71,8 @@ fn by_lease(batch: &mut Batch, at: ApplyContext, command: &Ack) -> Result<Cursor
     };
     if let Some(options) = repair::indexed_options(batch, command.topic_id, &command.group)? {
         let place = (command.topic_id, command.group.as_str(), partition);
-        return queue::settle::ack(batch, at, (place, &options), &lease, &selection);
+        let result = command.result.as_deref();
+        return queue::settle::ack(batch, at, (place, &options), &lease, &selection, result);
     }
     let mut work = lease.open(batch, at, command.topic_id, &command.group)?;
     let held = lease::held_by(&work, &lease, &selection)?;

@@ -68,6 +68,15 @@ pub fn demand(
     Ok(earliest)
 }
 
+/// Returns true if a queue has a ready message. [`Demand::Ready`] can also mean that a claim would
+/// only tend a partition.
+pub fn has_turn(read: &dyn Read, topic: TopicId, group: &str) -> storage::Result<bool> {
+    let positions = positions(read, topic, 0, group, None)?.unwrap_or_default();
+    Ok(positions
+        .iter()
+        .any(|(_, of)| queue::due::has_turn(&of.cursor)))
+}
+
 /// A group's cursor in a partition, and the offsets that the partition has.
 pub struct PartitionView {
     pub cursor: Cursor,

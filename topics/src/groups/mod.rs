@@ -48,6 +48,7 @@
 mod ack;
 mod budget;
 pub(crate) mod check;
+pub(crate) mod children;
 mod claim;
 mod deadline;
 mod demand;
@@ -77,9 +78,11 @@ pub(crate) mod steps;
 mod tests;
 
 pub use ack::ack;
+pub use children::links::review as review_children;
+pub use children::spawn::spawn;
 pub use claim::claim;
 pub use deadline::next_deadline;
-pub use demand::{Demand, demand};
+pub use demand::{Demand, demand, has_turn};
 pub use describe::{GroupPosition, GroupReport, leases, position, positions};
 pub use extend::extend;
 pub use fence::fence;

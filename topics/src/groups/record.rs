@@ -32,12 +32,15 @@ pub struct Group {
     /// For a group with options, the number of leased messages in all partitions.
     #[prost(uint64, tag = "6")]
     pub leased: u64,
-    /// For a group with `max_per_second`, the deliveries of the last second, oldest first.
+    /// For a group with `max_per_second`, the deliveries that still count, oldest first.
     #[prost(message, repeated, tag = "7")]
     pub recent: Vec<Deliveries>,
     /// For a group with options, the summary of its history since the first attempt.
     #[prost(message, optional, tag = "8")]
     pub history: Option<History>,
+    /// The `max_in_flight_per_user` by which users have lost their turns.
+    #[prost(uint64, optional, tag = "9")]
+    pub user_cap: Option<u64>,
 }
 
 /// Deliveries that count towards `max_per_second`.

@@ -373,6 +373,7 @@ impl Driver {
                     offsets: words.offsets(),
                     consumer_id: words.text("by", ""),
                     strict: words.has("strict"),
+                    result: None,
                 };
                 self.apply(|batch, at| groups::ack(batch, at, &command))
             }

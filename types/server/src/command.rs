@@ -23,7 +23,7 @@ pub use self::groups::{
 pub use self::purge::Purge;
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
-pub use self::steps::{Awaited, LeasedMessage, Notify, Signal, StoreStep, Wait};
+pub use self::steps::{Awaited, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
 pub use self::user_bytes::{CountBytes, UseBytes};
 use crate::Feature;
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
@@ -268,7 +268,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, \
-                22, 23, 24, 25, 26, 27, 28, 29, 30"
+                22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -406,6 +406,9 @@ pub enum CommandKind {
     /// Stops nodes whose state differs from the majority's.
     #[prost(message, tag = "30")]
     CompareDigest(CompareDigest),
+    /// Appends a child of a leased message.
+    #[prost(message, tag = "31")]
+    Spawn(Spawn),
 }
 
 impl CommandKind {
@@ -434,6 +437,9 @@ impl CommandKind {
             return Feature::DiffsWithoutOldRow.version();
         }
         match self {
+            Spawn(_) => Feature::Children.version(),
+            Ack(ack) if ack.result.is_some() => Feature::Children.version(),
+            Wait(wait) if !wait.children.is_empty() => Feature::Children.version(),
             Nack(nack) if nack.is_free || nack.rejects => Feature::Queues.version(),
             Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => {
                 Feature::Queues.version()

@@ -201,4 +201,10 @@ features! {
     EveryUser = 13,
     /// The index of the uses of files, and the subdirectories for their chunks.
     FileUses = 13,
+    /// `Spawn`, the result of an `Ack`, and waits for children.
+    Children = 13,
+    /// The group option `max_in_flight_per_user`, and fractions in `max_per_second`.
+    Shares = 13,
+    /// The group options `wake_url` and `wake_secret`.
+    WakeUps = 13,
 }

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::children::JobPlace;
 use crate::histogram::Distribution;
 use crate::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 use crate::steps::StepState;
@@ -74,6 +75,9 @@ pub struct Delivery {
     /// The time at which REDRIVE has returned that dead letter.
     #[prost(int64, optional, tag = "16")]
     pub redriven_at: Option<WallTimeUs>,
+    /// The parent, if the message is a child.
+    #[prost(message, optional, tag = "17")]
+    pub parent: Option<JobPlace>,
 }
 
 impl Delivery {
@@ -136,6 +140,9 @@ pub struct StepTime {
     /// The time at which it got the state, or at which its signal was sent.
     #[prost(int64, tag = "3")]
     pub at: WallTimeUs,
+    /// The child, if the step has spawned one.
+    #[prost(message, optional, tag = "4")]
+    pub child: Option<JobPlace>,
 }
 
 /// The place of a dead letter.
@@ -207,6 +214,7 @@ mod tests {
                 name: "s".to_owned(),
                 state: StepState::Waiting.into(),
                 at: 4,
+                child: None,
             }],
             steps_omitted: 13,
             traceparent: "t".to_owned(),
@@ -216,6 +224,7 @@ mod tests {
                 offset: 3,
             }),
             redriven_at: Some(16),
+            parent: None,
         };
         let frozen = b"\x08\x01\x10\x02\x1a\x01u\x22\x01k\x28\x05\x32\x01w\x38\x07\x40\x08\x48\x09\
                        \x50\x07\x5a\x01x\x62\x07\x0a\x01s\x10\x03\x18\x04\x68\x0d\x72\x01t\

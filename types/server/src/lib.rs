@@ -5,6 +5,7 @@
 
 pub mod api_key;
 pub mod cell;
+pub mod children;
 pub mod command;
 pub mod copies;
 pub mod cron;

@@ -54,6 +54,19 @@ pub struct GroupOptions {
     /// Maximum size of the history, in bytes.
     #[prost(uint64, optional, tag = "14")]
     pub history_max_bytes: Option<u64>,
+    /// Maximum number of one user's leased messages in all partitions together.
+    #[prost(uint64, optional, tag = "15")]
+    pub max_in_flight_per_user: Option<u64>,
+    /// The rate in millionths of a delivery per second, if it has a fraction. `max_per_second` is
+    /// then the rate rounded up.
+    #[prost(uint64, optional, tag = "16")]
+    pub rate_millionths: Option<u64>,
+    /// The address that the leader calls while messages wait and nobody polls.
+    #[prost(string, optional, tag = "17")]
+    pub wake_url: Option<String>,
+    /// The secret that signs these calls.
+    #[prost(string, optional, tag = "18")]
+    pub wake_secret: Option<String>,
 }
 
 /// A topic for dead letters.
@@ -121,6 +134,14 @@ impl GroupOptions {
     /// Returns the duration of a lease for a consumer that names none, in ms.
     pub fn lease_ms(&self) -> u64 {
         self.lease_seconds.map_or(LEASE_DEFAULT_MS, |s| s * 1_000)
+    }
+
+    /// Returns the time in which the group delivers at most `max_per_second` messages, in ms.
+    pub fn rate_window_ms(&self) -> u64 {
+        match (self.max_per_second, self.rate_millionths) {
+            (Some(count), Some(rate)) => count.saturating_mul(1_000_000_000).div_ceil(rate.max(1)),
+            _ => 1_000,
+        }
     }
 
     /// Returns true unless the history is turned off.
@@ -205,9 +226,14 @@ mod tests {
             user_signals: true,
             history_seconds: Some(0),
             history_max_bytes: Some(14),
+            max_in_flight_per_user: Some(15),
+            rate_millionths: Some(16),
+            wake_url: Some("u".to_owned()),
+            wake_secret: Some("s".to_owned()),
         };
         let frozen = b"\x0a\x01t\x10\x02\x1a\x04\x08\x03\x10\x01\x20\x04\x28\x05\x30\x06\x38\x01\
-                       \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01\x68\x00\x70\x0e";
+                       \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01\x68\x00\x70\x0e\
+                       \x78\x0f\x80\x01\x10\x8a\x01\x01u\x92\x01\x01s";
         assert_eq!(options.encode_to_vec(), frozen);
     }
 }

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::children::Child;
 use crate::ids::{LeaseTimeMs, WallTimeUs};
 
 /// A step or a wait of a message, or a signal that no wait has used yet.
@@ -36,6 +37,12 @@ pub struct Step {
     /// True for a signal that no wait has used yet.
     #[prost(bool, tag = "9")]
     pub is_unused: bool,
+    /// The child, if the step has spawned one.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub child: Option<Box<Child>>,
+    /// Names of the steps whose children an unfinished wait is for.
+    #[prost(string, repeated, tag = "11")]
+    pub children: Vec<String>,
 }
 
 /// The states of a [`Step`]. The numbers are on disks and must never change.
@@ -50,6 +57,8 @@ pub enum StepState {
     TimedOut = 2,
     /// A wait has no result yet.
     Waiting = 3,
+    /// The children of a wait are done, or one has ended in another way.
+    Joined = 4,
 }
 
 impl StepState {
@@ -60,6 +69,7 @@ impl StepState {
             StepState::Signalled => "signalled",
             StepState::TimedOut => "timed_out",
             StepState::Waiting => "waiting",
+            StepState::Joined => "joined",
         }
     }
 }
@@ -81,6 +91,7 @@ mod tests {
             lease_time: 7,
             signal: "s".to_owned(),
             is_unused: true,
+            ..Step::default()
         };
         let frozen = b"\x0a\x01n\x10\x03\x1a\x01r\x22\x01u\x28\x05\x30\x06\x38\x07\
                        \x42\x01s\x48\x01";

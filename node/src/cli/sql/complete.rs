@@ -153,6 +153,7 @@ const KEYWORDS: &[&str] = &[
     "DROP STATEMENT",
     "SHOW TABLES",
     "SIGNAL",
+    "SPAWN",
     "STEP",
     "TEXT",
     "TIMESTAMP",

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config};
+use sql::statement::WAKE_SECRET_PREFIX;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::complete::{Names, PromptHelper};
@@ -108,9 +109,12 @@ impl Typed {
         }
     }
 
-    /// Adds the lines to the history as one entry.
+    /// Adds the lines to the history as one entry, unless they contain a `wake_secret`.
     fn remember(&mut self, editor: &mut Editor) {
         let lines = std::mem::take(&mut self.lines);
+        if lines.contains(WAKE_SECRET_PREFIX) {
+            return;
+        }
         // The editor refuses only an entry that repeats the last one.
         let _ = editor.add_history_entry(lines.trim_end());
     }

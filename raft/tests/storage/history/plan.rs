@@ -506,6 +506,7 @@ fn ack(step: &Step, model: &Model) -> Ack {
                 lease_id,
                 consumer_id: String::new(),
                 strict,
+                result: None,
             }
         }
         Step::AckUpto {

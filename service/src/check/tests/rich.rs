@@ -200,11 +200,11 @@ impl Database {
         grant.lease_id.clone()
     }
 
-    /// Adds a group that has a step and an unused signal, and a cancelled message in its lease.
+    /// Adds a group that has a step, a child, an unused signal, and a cancelled message in a lease.
     fn steps_and_cancels(&mut self) {
         self.run(
             "CREATE CONSUMER GROUP 'agents' ON events
-                WITH (ordered_by_key = true, user_signals = true)",
+                WITH (ordered_by_key = true, user_signals = true, max_in_flight_per_user = 5)",
         );
         let message = LeasedMessage {
             topic_id: 1,
@@ -212,6 +212,11 @@ impl Database {
             lease_id: self.claim("agents", 2),
             offset: Some(0),
         };
+        self.run(&format!(
+            "SPAWN events GROUP 'agents' LEASE '{}' OFFSET 0 NAME 'part'
+                INTO events GROUP 'agents' PAYLOAD '1'",
+            message.lease_id
+        ));
         let (name, result) = ("plan".to_owned(), "1".to_owned());
         let signal = Signal {
             name: name.clone(),

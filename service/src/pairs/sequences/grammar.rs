@@ -9,7 +9,10 @@
 //! | `#name` | the text of the rule `name = text` |
 //! | `a ;; b` | two lines that follow each other |
 //! | `3* ` before a step | the step is three times as likely |
-//! | `$group` | the group of `$lease`, which is the last lease |
+//! | `$topic`, `$group` | the topic and the group of `$lease`, which is the last lease |
+//! | `$text` | a text that must be erased with the user of that lease's message |
+//!
+//! An optional section `[reaches]` names situations that the ledger must find in some sequence.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -49,6 +52,8 @@ struct Template {
 pub struct Theme {
     /// The text of each line and each option.
     pub options: Vec<String>,
+    /// The lines of `[reaches]`.
+    pub situations: Vec<String>,
     rules: BTreeMap<String, Template>,
     /// The lines of the other sections, with their weights.
     sections: BTreeMap<String, Vec<(usize, Template)>>,
@@ -76,6 +81,10 @@ impl Theme {
     pub fn read(name: &str) -> Theme {
         let mut theme = Theme::default();
         for (heading, line) in read(name) {
+            if heading == "reaches" {
+                theme.situations.push(line);
+                continue;
+            }
             if heading == "rules" {
                 let (name, text) = line.split_once(" = ").unwrap();
                 let rule = theme.parse(&line, &mut text.chars()).0;

@@ -1,5 +1,6 @@
 //! The promises to workers: a finished message stays finished unless RESET or REDRIVE asks for it,
-//! a step commits once, and a signal reaches the job that waits for it.
+//! a step commits once, and a signal reaches the job that waits for it. The ledger also runs the
+//! checks of [`Families`] and [`shares`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,21 +8,23 @@ use storage::Read;
 use storage::keys::topics as keys;
 use topics::{fetch, groups};
 use types::command::{CommandKind, LeasedMessage, Notify, Position, Redrive, ResetGroup};
-use types::ids::{Offset, PartitionId, TopicId};
+use types::ids::{Offset, TopicId};
 use types::outcome::{CommandResult, Grant};
-use types::pending::{PendingMessage, PendingState};
+use types::pending::PendingState;
 use types::steps::StepState;
 
+use super::families::Families;
+use super::queues::{Id, Reached, is_leased, message, pending};
+use super::shares;
 use crate::pairs::database::Commit;
-
-/// A message of a group.
-type Id = (TopicId, String, PartitionId, Offset);
 
 #[derive(Default)]
 struct Job {
     /// The last lease, until its worker lets the message go.
     lease: Option<String>,
     is_finished: bool,
+    /// The situation that a child's outcome reaches, if it arrives before the next delivery.
+    situation: Option<&'static str>,
     steps: BTreeSet<String>,
     /// The signal of a wait that has no result yet.
     awaited: Option<String>,
@@ -32,14 +35,23 @@ pub struct Ledger {
     jobs: BTreeMap<Id, Job>,
     /// The messages that have begun again, so that a dead letter may have other steps.
     repeated: BTreeSet<Id>,
+    families: Families,
     /// The group of the last lease.
     pub last_group: String,
+    /// The topic of the last lease.
+    pub last_topic: TopicId,
+    /// The users of the messages of the last lease.
+    pub last_users: Vec<String>,
 }
 
 impl Ledger {
     pub fn add(&mut self, commit: &Commit) -> Result<(), String> {
         for (command, result) in &commit.commands {
-            self.command(commit, command.kind.as_ref().unwrap(), result)?;
+            let kind = command.kind.as_ref().unwrap();
+            if let CommandKind::Claim(claim) = kind {
+                shares::check(&*commit.after, claim, result, &mut self.families.reached)?;
+            }
+            self.command(commit, kind, result)?;
         }
         let is_dropped = |id: &Id, _: &mut Job| {
             groups::position(&*commit.after, id.0, &id.1, id.2)
@@ -48,7 +60,18 @@ impl Ledger {
         };
         self.repeated
             .extend(self.jobs.extract_if(.., is_dropped).map(|(id, _)| id));
+        let situation = |id: &Id| self.jobs.get(id)?.situation;
+        self.families.settle(commit, &situation)?;
+        for (id, job) in &self.jobs {
+            if let Some(lease) = &job.lease {
+                self.families.probe(commit, id, lease)?;
+            }
+        }
         Ok(())
+    }
+
+    pub fn reached(self) -> Reached {
+        self.families.reached
     }
 
     fn command(
@@ -79,6 +102,7 @@ impl Ledger {
                 for job in self.held(&nack.lease_id, &nack.offsets) {
                     job.lease = None;
                     job.is_finished |= nack.rejects;
+                    job.situation = nack.rejects.then_some("an outcome for a dead letter");
                 }
             }
             (CommandKind::StoreStep(step), _) => {
@@ -89,7 +113,19 @@ impl Ledger {
                     return Err(format!("step {} commits twice", step.name));
                 }
             }
+            (CommandKind::Spawn(spawn), _) => {
+                let id = self.leased(&*commit.before, &spawn.message);
+                let id = id.ok_or("a job without a lease spawns a child")?;
+                let job = self.jobs.entry(id.clone()).or_default();
+                if !job.steps.insert(spawn.name.clone()) {
+                    return Err(format!("child {} is spawned twice", spawn.name));
+                }
+                return self.families.spawn(commit, &id, spawn);
+            }
             (CommandKind::Wait(wait), CommandResult::Step(step)) => {
+                if let Some(id) = self.leased(&*commit.before, &wait.message) {
+                    self.families.wait(commit, &id, wait, step);
+                }
                 let waits = step.state() == StepState::Waiting;
                 for job in self.held(&wait.message.lease_id, wait.message.offset.as_slice()) {
                     job.awaited = waits.then(|| step.signal.clone());
@@ -116,6 +152,16 @@ impl Ledger {
             .collect()
     }
 
+    /// Returns the message that a statement names, if its group has options.
+    fn leased(&self, state: &dyn Read, named: &LeasedMessage) -> Option<Id> {
+        let found = self.jobs.iter().find(|(id, job)| {
+            job.lease.as_ref() == Some(&named.lease_id)
+                && named.offset.is_none_or(|offset| offset == id.3)
+                && message(state, id).is_some_and(|of| is_leased(&of))
+        });
+        found.map(|(id, _)| id.clone())
+    }
+
     fn grant(
         &mut self,
         state: &dyn Read,
@@ -123,15 +169,16 @@ impl Ledger {
         grant: &Grant,
     ) -> Result<(), String> {
         group.clone_into(&mut self.last_group);
+        (self.last_topic, self.last_users) = (topic_id, Vec::new());
         for offset in grant.ranges.iter().flat_map(|range| range.start..range.end) {
-            let job = self
-                .jobs
-                .entry((topic_id, group.to_owned(), grant.partition, offset))
-                .or_default();
+            let id = (topic_id, group.to_owned(), grant.partition, offset);
+            self.last_users
+                .extend(message(state, &id).map(|of| of.user));
+            let job = self.jobs.entry(id).or_default();
             if job.is_finished {
                 return Err(format!("group {group} gets the finished offset {offset}"));
             }
-            job.lease = Some(grant.lease_id.clone());
+            (job.lease, job.situation) = (Some(grant.lease_id.clone()), None);
             let message = LeasedMessage {
                 topic_id,
                 group: group.to_owned(),
@@ -185,7 +232,13 @@ impl Ledger {
             }
             let job = self.jobs.entry(id.clone()).or_default();
             match &notify.signal {
-                None => job.is_finished = true,
+                None => {
+                    job.is_finished = true;
+
+                    for child in self.families.cancel(commit, id)? {
+                        self.jobs.entry(child).or_default().is_finished = true;
+                    }
+                }
                 Some(signal) if job.awaited.as_ref() == Some(&signal.name) => {
                     let waits = after
                         .get(id)
@@ -225,6 +278,7 @@ impl Ledger {
                     !job.is_finished
                 };
                 job.lease = None;
+                job.situation = Some("an outcome for a parent that was reset");
                 if offset < position || !is_open {
                     *job = Job {
                         is_finished: offset < position,
@@ -253,7 +307,7 @@ impl Ledger {
                     origin.offset,
                 );
                 let job = self.jobs.entry(id.clone()).or_default();
-                job.is_finished = false;
+                (job.is_finished, job.situation) = (false, None);
                 if self.repeated.contains(&id) {
                     job.steps.clear();
                 }
@@ -269,24 +323,4 @@ impl Job {
             ..Job::default()
         }
     }
-}
-
-/// Returns the unfinished messages in the indexes of a topic's groups.
-fn pending(state: &dyn Read, topic: TopicId) -> BTreeMap<Id, PendingMessage> {
-    let mut all = BTreeMap::new();
-    for at in groups::positions(state, Some(topic)).map(Result::unwrap) {
-        let found = groups::pending(
-            state,
-            (topic, &at.group, at.partition),
-            0..Offset::MAX,
-            true,
-        );
-        for message in found.unwrap().map(Result::unwrap) {
-            all.insert(
-                (topic, at.group.clone(), at.partition, message.offset),
-                message,
-            );
-        }
-    }
-    all
 }

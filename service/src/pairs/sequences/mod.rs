@@ -4,8 +4,11 @@
 //! [`ledger`] must accept the result. A sequence that fails is shrunk, and printed in the format of
 //! `examples.txt`. The other text files are the themes of the [`grammar`].
 
+mod families;
 mod grammar;
 mod ledger;
+mod queues;
+mod shares;
 mod states;
 
 use std::collections::BTreeSet;
@@ -14,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use self::grammar::{Line, Theme};
 use self::ledger::Ledger;
+use self::queues::Reached;
 use self::states::States;
 use super::database::{Attempt, Database, Reply};
 use super::groups;
@@ -32,8 +36,8 @@ struct Run {
 type Observer<'a> = &'a mut dyn FnMut(&Line, &Result<String, String>, bool);
 
 impl Run {
-    /// Runs a sequence on a copy of an empty database. Returns the first broken promise.
-    fn all(empty: &Database, lines: &[Line], observer: Observer<'_>) -> Result<(), String> {
+    /// Runs a sequence on a copy of an empty database. The error is the first broken promise.
+    fn all(empty: &Database, lines: &[Line], observer: Observer<'_>) -> Result<Reached, String> {
         let mut run = Run {
             database: empty.copy(),
             ledger: Ledger::default(),
@@ -42,15 +46,27 @@ impl Run {
         run.database.replace_planner();
         run.database.commits = Some(Vec::new());
         let result = catch_unwind(AssertUnwindSafe(|| run.lines(lines, observer)));
-        result.unwrap_or_else(|_| Err("a panic".to_owned()))
+        result.unwrap_or_else(|_| Err("a panic".to_owned()))?;
+        Ok(run.ledger.reached())
+    }
+
+    /// Replaces the variables of a line.
+    fn case(&self, line: &Line) -> Case {
+        let (ledger, catalog) = (&self.ledger, self.database.catalog());
+        let topic = catalog.topic_by_id(&*self.database.state(), ledger.last_topic);
+        let topic = topic.unwrap().map(|found| found.record.name.clone());
+        let text = (line.text)
+            .replace("$topic", topic.as_deref().unwrap_or("e"))
+            .replace("$group", &ledger.last_group)
+            .replace("$lease", self.database.lease())
+            .replace("$text", states::text_of(&ledger.last_users));
+        Case::parse("", &text)
     }
 
     fn lines(&mut self, lines: &[Line], observer: Observer<'_>) -> Result<(), String> {
         let mut planned: Vec<(usize, &Line, Case, Attempt)> = Vec::new();
         for (at, line) in lines.iter().enumerate() {
-            let (group, lease) = (&self.ledger.last_group, self.database.lease());
-            let text = line.text.replace("$group", group).replace("$lease", lease);
-            let case = Case::parse("", &text);
+            let case = self.case(line);
             if line.delay > 0 && matches!(case.action(""), Action::Sql(_) | Action::Step(_)) {
                 let attempt = self.database.plan(&case)?;
                 planned.push(((at + line.delay).min(lines.len() - 1), line, case, attempt));
@@ -124,8 +140,9 @@ fn explore(name: &str, seeds: u64) {
         variable("SEQUENCES_SEED").unwrap_or(0),
         variable("SEQUENCES_SECONDS"),
     );
-    // For each option, the number of successes and the last other result.
-    let mut counts = vec![(0, String::new()); theme.options.len()];
+    // For each option and situation, the number of successes and the last other result.
+    let names = [&theme.options[..], &theme.situations].concat();
+    let mut counts = vec![(0, String::new()); names.len()];
     let mut done = 0;
     while match duration {
         Some(seconds) => began.elapsed() < Duration::from_secs(seconds),
@@ -140,13 +157,15 @@ fn explore(name: &str, seeds: u64) {
                 }
             }
         });
-        if let Err(problem) = result {
-            panic!("seed {seed}: {}", shrink(&empty, lines, problem));
+        let reached = result
+            .unwrap_or_else(|problem| panic!("seed {seed}: {}", shrink(&empty, lines, problem)));
+        for (name, count) in names.iter().zip(&mut counts).skip(theme.options.len()) {
+            count.0 += u32::from(reached.contains(name.as_str()));
         }
         done += 1;
     }
     let mut never = Vec::new();
-    for (option, (count, other)) in theme.options.iter().zip(counts) {
+    for (option, (count, other)) in names.iter().zip(counts) {
         println!("{count:6} {option}");
         never.extend((count == 0).then(|| format!("{option}: {other:.200}")));
     }
@@ -168,6 +187,7 @@ macro_rules! themes {
 
 themes! {
     jobs: 500,
+    children: 80,
     operators: 400,
     sources: 300,
     tables: 80,
@@ -204,7 +224,8 @@ fn every_kind_of_write_is_in_a_theme() {
     let mut kinds = BTreeSet::new();
     for theme in THEMES.iter().map(|name| Theme::read(name)) {
         for line in (0..50).flat_map(|seed| theme.generate(seed)) {
-            kinds.extend(groups::kinds_of(&Case::parse("", &line.text).action("")));
+            let case = Case::parse("", &line.text.replace("$topic", "e"));
+            kinds.extend(groups::kinds_of(&case.action("")));
         }
     }
     let missing = &groups::all_kinds() - &kinds;

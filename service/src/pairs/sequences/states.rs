@@ -200,6 +200,14 @@ fn check_copy(database: &Database, table: &Table, copy: Option<&Rows>) -> Result
     Ok(())
 }
 
+/// Returns the text for a value that belongs to these users.
+pub fn text_of(users: &[String]) -> &'static str {
+    match users == [USER] {
+        true => OWN_TEXT,
+        false => OTHER_TEXT,
+    }
+}
+
 /// Checks that the commit which ends a purge leaves none of the user's text.
 pub fn check_purge(commit: &Commit) -> Result<(), String> {
     match [&commit.before, &commit.after]

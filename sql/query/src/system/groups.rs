@@ -197,6 +197,12 @@ fn shown(read: &dyn Read, catalog: &Catalog, options: &GroupOptions) -> storage:
     if options.user_signals {
         shown["user_signals"] = true.into();
     }
+    if let Some(max) = options.max_in_flight_per_user {
+        shown["max_in_flight_per_user"] = max.into();
+    }
+    if let Some(rate) = options.rate_millionths {
+        shown["max_per_second"] = (rate as f64 / 1e6).into();
+    }
     if let Some(seconds) = options.history_seconds {
         shown["history_seconds"] = seconds.into();
     }

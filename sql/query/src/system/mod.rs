@@ -20,6 +20,7 @@ pub mod sequence_row;
 mod statements;
 mod topic_limits;
 mod users;
+mod wake_ups;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -47,13 +48,14 @@ use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
 pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, ConsumerGroups};
-use queues::columns::{DELIVERIES, PENDING_MESSAGES};
+use queues::columns::{DELIVERIES, PARENTS, PENDING_MESSAGES};
 use row_owners::{ROW_OWNERS, SETTINGS, settings};
 use rows::{Builder, Columns, access_level, column_default, optional_number, optional_text};
 use schedules::{SCHEDULES, Schedules};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 use topic_limits::{TOPIC_LIMITS, topic_limits};
 use users::{USER_SETTINGS, USERS};
+pub use wake_ups::WakeUpStatus;
 
 /// The result of [`SystemFacts::pending_messages`].
 pub type PendingScan<'a> = Box<dyn Iterator<Item = storage::Result<PendingMessage>> + 'a>;
@@ -98,6 +100,11 @@ pub trait SystemFacts: Send + Sync {
     /// Returns the statements that the members have collected. Blocks while it waits for them.
     fn unlisted_statements(&self) -> types::Result<BTreeSet<UnlistedStatement>> {
         Ok(BTreeSet::new())
+    }
+
+    /// Returns the leader's status of wake-ups. Blocks while it waits for the members.
+    fn wake_ups(&self) -> types::Result<Vec<WakeUpStatus>> {
+        Ok(Vec::new())
     }
 
     /// Cancels a statement or an idle transaction on any member, and returns true if there is one.
@@ -230,7 +237,7 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 25] = [
+const SYSTEM_TABLES: [(&str, Columns); 27] = [
     ("activity", ACTIVITY),
     ("allowed_statements", statements::ALLOWED),
     ("audit_log", AUDIT_LOG),
@@ -242,6 +249,7 @@ const SYSTEM_TABLES: [(&str, Columns); 25] = [
     ("grants", GRANTS),
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
+    ("parents", PARENTS),
     ("pending_messages", PENDING_MESSAGES),
     ("row_owners", ROW_OWNERS),
     ("schedules", SCHEDULES),
@@ -256,6 +264,7 @@ const SYSTEM_TABLES: [(&str, Columns); 25] = [
     ("user_settings", USER_SETTINGS),
     ("users", USERS),
     ("views", VIEWS),
+    ("wake_ups", wake_ups::WAKE_UPS),
 ];
 
 /// Returns true if users with this role may read a table of `system`.
@@ -270,9 +279,10 @@ fn least_role(name: &str) -> Role {
         | "row_owners"
         | "topic_limits"
         | "user_settings"
+        | "wake_ups"
         | "allowed_statements"
         | "unlisted_statements" => Role::Dba,
-        "deliveries" | "pending_messages" => Role::Service,
+        "deliveries" | "parents" | "pending_messages" => Role::Service,
         _ => Role::User,
     }
 }
@@ -346,6 +356,11 @@ pub fn table(
         "unlisted_statements" => {
             let rows = statements::unlisted(&**facts);
             Ok(rows.map_err(|error| DataFusionError::External(Box::new(error)))?)
+        }
+        "wake_ups" => {
+            let known = wake_ups::ask(&**facts);
+            let known = known.map_err(|error| DataFusionError::External(Box::new(error)))?;
+            wake_ups::rows(read, &known)
         }
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),

@@ -12,11 +12,13 @@ use types::command::{Ack, CommandKind, Expectation, Extend, Fence, Nack, Positio
 use types::ids::{Offset, PartitionId};
 use types::limits::{
     ACK_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS, NACK_DELAY_MAX_MS, NAME_MAX_BYTES,
+    STEP_RESULT_MAX_BYTES,
 };
 use types::queue::DeadLetterTopic;
 use types::schema::{Role, Topic};
 use types::{Error, ErrorCode};
 
+use super::json_values::json_text;
 use super::topics::still_exists;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
@@ -37,6 +39,8 @@ pub(in crate::plan) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Resul
             (None, id, self::offsets(context, offsets)?, message)
         }
     };
+    let limit = ("result of a child", STEP_RESULT_MAX_BYTES);
+    let result = (ack.result.as_ref()).map(|of| json_text(context, Some(of), limit));
     let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Ack(Ack {
         topic_id: topic.record.id,
@@ -47,6 +51,7 @@ pub(in crate::plan) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Resul
         offsets,
         consumer_id: String::new(),
         strict: context.in_transaction,
+        result: result.transpose()?,
     }));
     Ok(draft.into_plan(Answer::done(message))?)
 }

@@ -22,6 +22,7 @@ use types::value::{DataType, Value};
 use types::{Feature, SqlState};
 
 use super::groups::{end_dead_letters, name, no_group};
+use super::wake_ups;
 use crate::limits::QUEUES_MAX;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
@@ -32,6 +33,9 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
         None => ("ALTER CONSUMER GROUP", "altered"),
     };
     context.require(Role::Service, action)?;
+    if define.changes.affects_wake_ups() {
+        context.require(Role::Dba, "changing wake_url or wake_secret")?;
+    }
     let (read, topic) = (context.snapshot(), context.topic(&define.topic)?);
     let (id, target) = (topic.record.id, topic.record.qualified_name());
     let group = name(context, "group name", &define.group)?;
@@ -68,7 +72,10 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     }
     mark(&mut draft, &topic);
     draft.put(keys::options(id, &group), options.encode_to_vec());
-    let layout = |options: &GroupOptions| (options.ordered_by_key, options.fair_by);
+    let layout = |of: &GroupOptions| {
+        let has_cap = of.max_in_flight_per_user.is_some();
+        (of.ordered_by_key, of.fair_by, has_cap)
+    };
     match before.as_deref().map(layout) == Some(layout(&options)) {
         true => draft.require(Feature::Queues),
         false => draft.command(CommandKind::ArrangeGroup(ArrangeGroup {
@@ -78,15 +85,16 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
             starts_at_end: define.creation.is_some_and(|new| new.starts_at_end),
         })),
     }
-    if options.user_signals {
-        draft.require(Feature::Steps);
-    }
-    let history = |options: &GroupOptions| (options.history_seconds, options.history_max_bytes);
-    if history(&options) != (None, None) {
-        draft.require(Feature::History);
-    }
-    if before.is_some_and(|before| history(&before) != history(&options)) {
-        // This trims the history now. An idle group may have no other command for a long time.
+    require_features(&mut draft, &options);
+    let limits = |of: &GroupOptions| {
+        (
+            of.history_seconds,
+            of.history_max_bytes,
+            of.max_in_flight_per_user,
+        )
+    };
+    if before.is_some_and(|before| limits(&before) != limits(&options)) {
+        // This applies the new limits now. An idle group may have no other command for a long time.
         draft.command(CommandKind::TendGroup(TendGroup {
             topic_id: id,
             group: group.clone(),
@@ -97,6 +105,22 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     Ok(draft.into_plan(Answer::done(format!("Group {group} of {target} {done}")))?)
 }
 
+/// Refuses options that an older member would ignore.
+fn require_features(draft: &mut Draft, options: &GroupOptions) {
+    if options.user_signals {
+        draft.require(Feature::Steps);
+    }
+    if options.history_seconds.is_some() || options.history_max_bytes.is_some() {
+        draft.require(Feature::History);
+    }
+    if options.max_in_flight_per_user.is_some() || options.rate_millionths.is_some() {
+        draft.require(Feature::Shares);
+    }
+    if options.wake_secret.is_some() {
+        draft.require(Feature::WakeUps);
+    }
+}
+
 /// Sets all options except the dead-letter topic.
 fn change(context: &Context<'_>, options: &mut GroupOptions, changes: &GroupChanges) -> Result<()> {
     let numbers = [
@@ -104,13 +128,21 @@ fn change(context: &Context<'_>, options: &mut GroupOptions, changes: &GroupChan
         (&mut options.backoff_max_ms, changes.backoff_max_ms),
         (&mut options.lease_seconds, changes.lease_seconds),
         (&mut options.max_in_flight, changes.max_in_flight),
-        (&mut options.max_per_second, changes.max_per_second),
+        (
+            &mut options.max_in_flight_per_user,
+            changes.max_in_flight_per_user,
+        ),
         (&mut options.history_seconds, changes.history_seconds),
         (&mut options.history_max_bytes, changes.history_max_bytes),
     ];
     for (option, setting) in numbers {
         *option = setting.unwrap_or(*option);
     }
+    if let Some(rate) = changes.rate_millionths {
+        options.max_per_second = rate.map(|rate| rate.div_ceil(1_000_000));
+        options.rate_millionths = rate.filter(|rate| !rate.is_multiple_of(1_000_000));
+    }
+    wake_ups::change(context, options, changes)?;
     if let Some(max) = changes.max_deliveries {
         options.max_deliveries = max.map(|max| u32::try_from(max).unwrap_or(u32::MAX));
     }

@@ -1,4 +1,4 @@
-//! Plans STEP, WAIT, SIGNAL and CANCEL as one command each, and checks SHOW STEPS and SHOW
+//! Plans STEP, SPAWN, WAIT, SIGNAL and CANCEL as one command each, and checks SHOW STEPS and SHOW
 //! CANCELLED. The planner cannot read the state of groups, so its caller creates their rows.
 
 use std::sync::Arc;
@@ -10,22 +10,21 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::session::{Param, Session};
 use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
-use sql_functions::values::cast;
 use sql_syntax::names::check_new;
-use sql_syntax::statement::{self, Given, GivenValue, ShowCancelled};
+use sql_syntax::statement::{self, Given, ShowCancelled};
 use storage::Snapshot;
 use types::cell::to_text;
-use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, StoreStep, Wait};
+use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
 use types::ids::{LogIndex, TopicId};
 use types::limits::{
     SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS,
 };
 use types::schema::{Role, Topic};
-use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
 use super::events::check_message_key;
 use super::groups::{consumer_draft, name};
+use super::json_values::json_text;
 use super::topics::still_exists;
 use crate::plan::accounts::purging;
 use crate::plan::context::{Context, Planner, invalid};
@@ -93,9 +92,27 @@ pub(in crate::plan) fn step(context: &Context<'_>, step: &statement::StoreStep) 
     draft.command(CommandKind::StoreStep(StoreStep {
         message,
         name,
-        result: json(context, Some(&step.result), limit)?,
+        result: json_text(context, Some(&step.result), limit)?,
     }));
     Ok(draft.into_plan(Answer::done("Step stored"))?)
+}
+
+pub(in crate::plan) fn spawn(context: &Context<'_>, spawn: &statement::Spawn) -> Result<Plan> {
+    context.require(Role::Service, "SPAWN")?;
+    let (topic, message) = leased(context, &spawn.message, "SPAWN")?;
+    let target = context.topic(&spawn.topic)?;
+    let limit = ("payload of a child", STEP_RESULT_MAX_BYTES);
+    let mut draft = consumer_draft(context, &topic)?;
+    draft.expect(still_exists(&target));
+    draft.command(CommandKind::Spawn(Spawn {
+        message,
+        name: step_name(context, &spawn.name, "name of a child")?,
+        topic_id: target.record.id,
+        partitions: target.record.partitions,
+        group: name(context, "group name", &spawn.group)?,
+        payload: json_text(context, Some(&spawn.payload), limit)?,
+    }));
+    Ok(draft.into_plan(Answer::done("Child spawned"))?)
 }
 
 pub(in crate::plan) fn wait(context: &Context<'_>, wait: &statement::Wait) -> Result<Plan> {
@@ -108,6 +125,7 @@ pub(in crate::plan) fn wait(context: &Context<'_>, wait: &statement::Wait) -> Re
         name: first.name,
         signal: first.signal,
         timeout_ms: first.timeout_ms,
+        children: first.children,
         others: waits.collect::<Result<_>>()?,
     }));
     Ok(draft.into_plan(Answer::done(""))?)
@@ -119,8 +137,12 @@ fn awaited(context: &Context<'_>, wait: &statement::Awaited) -> Result<Awaited> 
     let signal = signal.filter(|signal| !signal.is_null(context.params));
     let signal = signal.map(|signal| step_name(context, signal, "name of a signal"));
     let timeout_ms = optional(context, wait.timeout_ms.as_ref(), "timeout_ms")?;
-    if signal.is_none() && timeout_ms.is_none() {
-        return Err(invalid("WAIT needs the option signal, timeout_ms, or both").into());
+    let children = optional(context, wait.children.as_ref(), "list of children")?;
+    let children = children.as_deref().map(names_of_children).transpose()?;
+    if signal.is_none() && timeout_ms.is_none() && children.is_none() {
+        return Err(
+            invalid("WAIT needs the option signal, timeout_ms, or both, or else children").into(),
+        );
     }
     if timeout_ms.is_some_and(|ms| ms > WAIT_MAX_MS) {
         return Err(invalid(format!("timeout_ms must be at most {WAIT_MAX_MS}")).into());
@@ -129,7 +151,18 @@ fn awaited(context: &Context<'_>, wait: &statement::Awaited) -> Result<Awaited> 
         name,
         signal: signal.transpose()?,
         timeout_ms,
+        children: children.unwrap_or_default(),
     })
+}
+
+fn names_of_children(json: &str) -> types::Result<Vec<String>> {
+    work::step_over(json.len())?;
+    let names: Vec<String> = serde_json::from_str(json).unwrap_or_default();
+    if names.is_empty() {
+        let message = "children must be a JSON array with at least one name, as in '[\"a\"]'";
+        return Err(invalid(message));
+    }
+    Ok(names)
 }
 
 /// Plans SIGNAL or CANCEL. In EXECUTE AS USER, it has the rights of the target user.
@@ -182,7 +215,7 @@ fn signal(context: &Context<'_>, signal: &statement::Signal) -> types::Result<Si
     let limit = ("value of a signal", SIGNAL_VALUE_MAX_BYTES);
     Ok(Signal {
         name: step_name(context, &signal.name, "name of a signal")?,
-        value: json(context, signal.value.as_ref(), limit)?,
+        value: json_text(context, signal.value.as_ref(), limit)?,
     })
 }
 
@@ -264,32 +297,4 @@ fn step_name(context: &Context<'_>, given: &Given<String>, what: &str) -> types:
         return Err(invalid(message));
     }
     Ok(name)
-}
-
-/// Returns the text of a value, which must be JSON. NULL and a missing value are JSON's `null`.
-fn json(
-    context: &Context<'_>,
-    given: Option<&GivenValue>,
-    (what, max_bytes): (&str, usize),
-) -> types::Result<String> {
-    let text = match given.map(|of| context.given_value(of)).transpose()? {
-        None | Some(Value::Null) => return Ok("null".to_owned()),
-        Some(Value::Text(text) | Value::Json(text)) => text,
-        Some(other) => to_text(&other),
-    };
-    let bytes = text.len();
-    if bytes > max_bytes {
-        let message = format!(
-            "the {what} has {bytes} bytes, and the limit is {max_bytes}; store large data in a \
-             table"
-        );
-        return Err(Error::new(ErrorCode::ValueTooLarge, message));
-    }
-    work::step_over(bytes)?;
-    match cast(Value::Text(text), DataType::Json) {
-        Ok(Value::Json(text)) => Ok(text),
-        _ => Err(SqlState::InvalidText.mismatch(format!(
-            "the {what} is not valid JSON; a string needs double quotes, as in '\"yes\"'"
-        ))),
-    }
 }

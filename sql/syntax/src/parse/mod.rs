@@ -237,6 +237,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "EXTEND" => topics::extend(tokens),
         "FENCE" => topics::fence(tokens).map(Statement::Fence),
         "STEP" => steps::step(tokens),
+        "SPAWN" => steps::spawn(tokens),
         "WAIT" => steps::wait(tokens),
         "SHOW" if steps::at_show(tokens) => steps::show(tokens),
         "SIGNAL" | "CANCEL" => steps::notify(tokens, word == "SIGNAL"),

@@ -23,7 +23,7 @@ pub(super) struct Entry {
 /// An option's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OptionValue {
-    /// A string literal or an unquoted word.
+    /// A string literal, an unquoted word, or a number that can have a fraction.
     Text(String),
     /// A non-negative integer.
     Number(u64),
@@ -212,6 +212,9 @@ fn value(tokens: &mut Tokens<'_>, name: &str) -> Result<OptionValue> {
         // The value is ignored. Parse it as an expression, because it can have a decimal point.
         let _value = tokens.expr()?;
         OptionValue::Null
+    } else if tokens.at_number() && name == "max_per_second" {
+        // Only this option takes a fraction.
+        OptionValue::Text(tokens.number(name)?)
     } else if tokens.at_number() {
         OptionValue::Number(tokens.number(name)?)
     } else {

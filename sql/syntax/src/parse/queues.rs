@@ -14,13 +14,13 @@ use super::tokens::{Tokens, invalid};
 use crate::limits::{GROUP_OPTION_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_SECONDS};
 use crate::names::QualifiedName;
 use crate::statement::{
-    ConsumeOptions, DefineGroup, Given, GivenValue, GroupChanges, GroupCreation, NackOptions,
-    Pause, Publish, Setting, Statement,
+    ConsumeOptions, DefineGroup, Given, GivenValue, GroupChanges, GroupCreation, HiddenText,
+    NackOptions, Pause, Publish, Setting, Statement,
 };
 
 const GROUP_OPTIONS: &str = "max_deliveries, dead_letter, backoff_ms, backoff_max_ms, \
-    lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight, max_per_second, \
-    history_seconds and history_max_bytes";
+    lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight, max_in_flight_per_user, \
+    max_per_second, wake_url, wake_secret, history_seconds and history_max_bytes";
 
 pub(super) fn create_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_not_exists = if_not_exists(tokens)?;
@@ -93,7 +93,7 @@ fn group_changes(mut options: Options) -> Result<GroupChanges> {
         backoff_max_ms: number("backoff_max_ms", 0..=NACK_DELAY_MAX_MS)?,
         lease_seconds: number("lease_seconds", 1..=LEASE_MAX_MS / 1_000)?,
         max_in_flight: number("max_in_flight", 1..=GROUP_OPTION_MAX)?,
-        max_per_second: number("max_per_second", 1..=GROUP_OPTION_MAX)?,
+        max_in_flight_per_user: number("max_in_flight_per_user", 1..=GROUP_OPTION_MAX)?,
         history_seconds: number("history_seconds", 0..=HISTORY_MAX_SECONDS)?,
         history_max_bytes: number("history_max_bytes", 1..=HISTORY_MAX_BYTES)?,
         dead_letter: options
@@ -104,10 +104,42 @@ fn group_changes(mut options: Options) -> Result<GroupChanges> {
         fair_by: options.take("fair_by").as_ref().map(fair_by).transpose()?,
         ordered_by_key: flag(&mut options, "ordered_by_key")?,
         user_signals: flag(&mut options, "user_signals")?,
+        rate_millionths: options
+            .take("max_per_second")
+            .as_ref()
+            .map(rate)
+            .transpose()?,
+        wake_url: hidden_text(&mut options, "wake_url")?,
+        wake_secret: hidden_text(&mut options, "wake_secret")?,
         pause: None,
     };
     options.none_left(GROUP_OPTIONS)?;
     Ok(changes)
+}
+
+/// Returns a rate per second in millionths, rounded to the nearest.
+fn rate(entry: &Entry) -> Result<Option<u64>> {
+    let rate = match &entry.value {
+        OptionValue::Null => return Ok(None),
+        OptionValue::Text(text) => text.parse::<f64>().ok(),
+        OptionValue::Number(_) | OptionValue::Param(_) => None,
+    };
+    match rate.filter(|rate| (1e-6..=GROUP_OPTION_MAX as f64).contains(rate)) {
+        Some(rate) => Ok(Some((rate * 1e6).round() as u64)),
+        None => Err(entry.expected(&format!(
+            "a number from 0.000001 to {GROUP_OPTION_MAX}, or NULL"
+        ))),
+    }
+}
+
+fn hidden_text(options: &mut Options, name: &str) -> Result<Setting<HiddenText>> {
+    let value = options.take(name).map(|entry| match entry.value {
+        OptionValue::Null => Ok(None),
+        OptionValue::Text(text) => Ok(Some(HiddenText(Given::Value(text)))),
+        OptionValue::Param(number) => Ok(Some(HiddenText(Given::Param(number)))),
+        OptionValue::Number(_) => Err(entry.expected("a text or NULL")),
+    });
+    value.transpose()
 }
 
 /// Returns the topic that an option names, with the rules of names in statements.

@@ -1,4 +1,4 @@
-//! Parses STEP, SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL and CANCEL.
+//! Parses STEP, SPAWN, SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL and CANCEL.
 
 use sqlparser::tokenizer::Token;
 use types::Result;
@@ -8,7 +8,7 @@ use super::queues::{given_number, given_text, given_value};
 use super::tokens::Tokens;
 use super::topics::{fence, topic_and_group};
 use crate::statement::{
-    Awaited, Given, LeasedMessage, Notify, ShowCancelled, Signal, Statement, StoreStep, Wait,
+    Awaited, Given, LeasedMessage, Notify, ShowCancelled, Signal, Spawn, Statement, StoreStep, Wait,
 };
 
 /// Parses `topic GROUP group LEASE id [OFFSET n]`.
@@ -46,6 +46,20 @@ pub(super) fn step(tokens: &mut Tokens<'_>) -> Result<Statement> {
     })))
 }
 
+pub(super) fn spawn(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let (message, name) = (leased_message(tokens)?, name(tokens)?);
+    tokens.expect_words(&["INTO"])?;
+    let (topic, group) = topic_and_group(tokens)?;
+    tokens.expect_words(&["PAYLOAD"])?;
+    Ok(Statement::Spawn(Box::new(Spawn {
+        message,
+        name,
+        topic,
+        group,
+        payload: given_value(tokens)?,
+    })))
+}
+
 pub(super) fn wait(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let (message, waits) = (leased_message(tokens)?, tokens.list(awaited)?);
     Ok(Statement::Wait(Box::new(Wait { message, waits })))
@@ -54,13 +68,14 @@ pub(super) fn wait(tokens: &mut Tokens<'_>) -> Result<Statement> {
 fn awaited(tokens: &mut Tokens<'_>) -> Result<Awaited> {
     let name = name(tokens)?;
     let mut options = Options::parse(tokens)?;
-    options.ignore_null(&["signal", "timeout_ms"]);
+    options.ignore_null(&["signal", "children", "timeout_ms"]);
     let wait = Awaited {
         name,
         signal: given_text(&mut options, "signal")?,
+        children: given_text(&mut options, "children")?,
         timeout_ms: given_number(&mut options, "timeout_ms")?,
     };
-    options.none_left("signal and timeout_ms")?;
+    options.none_left("signal, children and timeout_ms")?;
     Ok(wait)
 }
 

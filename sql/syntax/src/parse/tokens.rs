@@ -20,7 +20,7 @@ use super::{
     short_forms,
 };
 use crate::names::QualifiedName;
-use crate::statement::{Given, param_number};
+use crate::statement::{Given, WAKE_SECRET_PREFIX, param_number};
 
 /// Number of sqlparser's recursion steps per level of nesting. A subquery takes three: a query, a
 /// table factor and an expression. [`depth::check`] applies our own, stricter limit first.
@@ -608,9 +608,12 @@ fn offset(text: &str, at: Location) -> usize {
 }
 
 /// Returns PostgreSQL's message for a syntax error at a token. `None` stands for the end of the
-/// text.
+/// text. The message omits a `wake_secret`.
 fn syntax_error(token: Option<&str>) -> String {
     match token {
+        Some(token) if token.contains(WAKE_SECRET_PREFIX) => {
+            format!("syntax error at or near \"{WAKE_SECRET_PREFIX}…\"")
+        }
         Some(token) => format!("syntax error at or near \"{token}\""),
         None => "syntax error at end of input".to_owned(),
     }

@@ -282,11 +282,15 @@ pub(super) fn ack(tokens: &mut Tokens<'_>) -> Result<Statement> {
         return Err(tokens.expected("UPTO OFFSET or LEASE"));
     };
     let partition = partition.unwrap_or(Given::Value(0));
+    let has_result = matches!(what, AckTarget::Lease { .. }) && tokens.take_words(&["RESULT"]);
     Ok(Statement::Ack(Ack {
         topic,
         group,
         partition,
         what,
+        result: has_result
+            .then(|| queues::given_value(tokens))
+            .transpose()?,
     }))
 }
 

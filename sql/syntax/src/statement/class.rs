@@ -91,10 +91,11 @@ impl Statement {
             | ChangeGrants(_) | DefaultPrivileges(_) | ExecuteAs(_) | EveryUser(_)
             | CreateTopic(_) | DropTopic(_) | ClearTopic(_) | AddSource(_) | DropSource(_)
             | SetRetention(_) | SetMessageLimit(_) | ChangeSchedule(_) | Ack(_) | Nack(_)
-            | Fence(_) | StoreStep(_) | Notify(_) | Publish(_) | Redrive(_) | DefineGroup(_)
-            | ResetGroup(_) | DropGroup(_) | Comment(_) | ChangePolicy(_) | CreateFunction(_)
-            | DropFunction(_) | CreateTrigger(_) | DropTrigger(_) | SetConstraints(_)
-            | SetSessionDefault(_) | SetUserMaxBytes(_) | SetUserLogBytes(_) => Class::Write,
+            | Fence(_) | StoreStep(_) | Spawn(_) | Notify(_) | Publish(_) | Redrive(_)
+            | DefineGroup(_) | ResetGroup(_) | DropGroup(_) | Comment(_) | ChangePolicy(_)
+            | CreateFunction(_) | DropFunction(_) | CreateTrigger(_) | DropTrigger(_)
+            | SetConstraints(_) | SetSessionDefault(_) | SetUserMaxBytes(_)
+            | SetUserLogBytes(_) => Class::Write,
         }
     }
 

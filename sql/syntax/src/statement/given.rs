@@ -8,7 +8,9 @@ use types::limits::PARAMS_MAX;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
-use super::{Ack, AckTarget, AlterUser, ExecuteAs, LeasedMessage, Pause, Statement, UserChange};
+use super::{
+    Ack, AckTarget, AlterUser, ExecuteAs, HiddenText, LeasedMessage, Pause, Statement, UserChange,
+};
 use crate::param::Param;
 
 const TEXT: DataType = DataType::Text;
@@ -115,6 +117,7 @@ impl Ack {
             AckTarget::Upto(offset) => found.push(offset.param(NUMBER)),
             AckTarget::Lease { id, offsets } => {
                 found.push(id.param(TEXT));
+                found.push(optional(self.result.as_ref(), JSON));
                 found.extend(offsets.iter().map(|offset| offset.param(NUMBER)));
             }
         }
@@ -214,6 +217,8 @@ impl Statement {
             }
             Statement::DefineGroup(define) => vec![
                 define.group.param(TEXT),
+                optional(HiddenText::given(&define.changes.wake_url), TEXT),
+                optional(HiddenText::given(&define.changes.wake_secret), TEXT),
                 match &define.changes.pause {
                     Some(Pause::Until(until)) => until.param(DataType::Timestamp),
                     _ => None,
@@ -251,12 +256,21 @@ impl Statement {
                 let more = [step.name.param(TEXT), step.result.param(JSON)];
                 step.message.params(&more)
             }
+            Statement::Spawn(of) => {
+                let more = [
+                    of.name.param(TEXT),
+                    of.group.param(TEXT),
+                    of.payload.param(JSON),
+                ];
+                of.message.params(&more)
+            }
             Statement::ShowSteps(message) => message.params(&[]),
             Statement::Wait(wait) => {
                 let more = wait.waits.iter().flat_map(|of| {
                     [
                         of.name.param(TEXT),
                         optional(of.signal.as_ref(), TEXT),
+                        optional(of.children.as_ref(), JSON),
                         optional(of.timeout_ms.as_ref(), NUMBER),
                     ]
                 });

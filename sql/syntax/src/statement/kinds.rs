@@ -21,6 +21,7 @@ impl Statement {
                 | Statement::Extend(_)
                 | Statement::Fence(_)
                 | Statement::StoreStep(_)
+                | Statement::Spawn(_)
                 | Statement::Wait(_)
                 | Statement::Notify(_)
                 | Statement::Publish(_)
@@ -109,6 +110,7 @@ impl Statement {
             Statement::Extend(_) => "EXTEND",
             Statement::Fence(_) => "FENCE",
             Statement::StoreStep(_) => "STEP",
+            Statement::Spawn(_) => "SPAWN",
             Statement::ShowSteps(_) => "SHOW STEPS",
             Statement::ShowJobs(_) => "SHOW JOBS",
             Statement::ChangeAllowList(change) => change.kind(),
@@ -183,9 +185,12 @@ impl Statement {
             }
     }
 
-    /// Returns true if the text of the statement may contain a password.
+    /// Returns true if the text of the statement may contain a password or another secret.
     pub fn holds_password(&self) -> bool {
-        self.runs_any(|of| matches!(of, Statement::CreateUser(_) | Statement::AlterUser(_)))
+        self.runs_any(|of| match of {
+            Statement::DefineGroup(define) => define.changes.affects_wake_ups(),
+            _ => matches!(of, Statement::CreateUser(_) | Statement::AlterUser(_)),
+        })
     }
 
     /// Returns true if the statement creates a temporary table, view or sequence.

@@ -1,5 +1,7 @@
 //! Statements of workers, and the options of consumer groups.
 
+use std::fmt;
+
 use sqlparser::ast;
 use types::ids::{Offset, PartitionId};
 use types::queue::FairBy;
@@ -126,14 +128,47 @@ pub struct GroupChanges {
     pub fair_by: Option<FairBy>,
     /// `max_in_flight`.
     pub max_in_flight: Setting<u64>,
-    /// `max_per_second`.
-    pub max_per_second: Setting<u64>,
+    /// `max_in_flight_per_user`.
+    pub max_in_flight_per_user: Setting<u64>,
+    /// `max_per_second`, in millionths.
+    pub rate_millionths: Setting<u64>,
+    /// `wake_url`, which can contain a token.
+    pub wake_url: Setting<HiddenText>,
+    /// `wake_secret`.
+    pub wake_secret: Setting<HiddenText>,
     /// `history_seconds`.
     pub history_seconds: Setting<u64>,
     /// `history_max_bytes`.
     pub history_max_bytes: Setting<u64>,
     /// PAUSE or RESUME.
     pub pause: Option<Pause>,
+}
+
+impl GroupChanges {
+    /// Returns true if `wake_url` or `wake_secret` is set or removed.
+    pub fn affects_wake_ups(&self) -> bool {
+        self.wake_url.is_some() || self.wake_secret.is_some()
+    }
+}
+
+/// The beginning of every `wake_secret`, as in Standard Webhooks.
+pub const WAKE_SECRET_PREFIX: &str = "whsec_";
+
+/// A text that `Debug` omits.
+#[derive(Clone, PartialEq, Eq)]
+pub struct HiddenText(pub Given<String>);
+
+impl HiddenText {
+    /// Returns the literal or the parameter to which an option is set.
+    pub fn given(setting: &Setting<HiddenText>) -> Option<&Given<String>> {
+        Some(&setting.as_ref()?.as_ref()?.0)
+    }
+}
+
+impl fmt::Debug for HiddenText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HiddenText(…)")
+    }
 }
 
 /// A change of a group's pause.

@@ -29,6 +29,21 @@ pub struct StoreStep {
     pub result: GivenValue,
 }
 
+/// A SPAWN statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Spawn {
+    /// The parent.
+    pub message: LeasedMessage,
+    /// NAME: the name of the step.
+    pub name: Given<String>,
+    /// INTO: the child's topic.
+    pub topic: QualifiedName,
+    /// GROUP: the group whose outcome counts.
+    pub group: Given<String>,
+    /// PAYLOAD: the child's payload, as JSON.
+    pub payload: GivenValue,
+}
+
 /// A WAIT statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
@@ -45,6 +60,8 @@ pub struct Awaited {
     pub name: Given<String>,
     /// `signal`: the name of the signal that ends the wait. A sleep has none.
     pub signal: Option<Given<String>>,
+    /// `children`: the names of the children that end the wait, as a JSON array.
+    pub children: Option<Given<String>>,
     /// `timeout_ms`: the longest wait.
     pub timeout_ms: Option<Given<u64>>,
 }

@@ -6,11 +6,21 @@ use types::queue::GroupOptions;
 use crate::groups::record::{Deliveries, Group};
 use crate::limits::RATE_STEP_MS;
 
-const SECOND_MS: u64 = 1_000;
+/// Returns the lease time until which a delivery at `now` counts.
+fn counts_until(options: &GroupOptions, now: LeaseTimeMs) -> LeaseTimeMs {
+    let until = now.saturating_add(options.rate_window_ms());
+    until.div_ceil(RATE_STEP_MS).saturating_mul(RATE_STEP_MS)
+}
+
+/// Returns true if deliveries count at `now`. Those of an earlier, slower rate do not hold up a
+/// faster one.
+fn count_at(options: &GroupOptions, deliveries: &Deliveries, now: LeaseTimeMs) -> bool {
+    deliveries.until > now && deliveries.until <= counts_until(options, now)
+}
 
 /// Returns the number of messages that may be granted at `now`.
 pub fn allowed(options: &GroupOptions, group: &Group, now: LeaseTimeMs) -> u64 {
-    let recent = group.recent.iter().filter(|recent| recent.until > now);
+    let recent = group.recent.iter().filter(|of| count_at(options, of, now));
     let recent: u64 = recent.map(|recent| recent.count).sum();
     let left = |limit: Option<u64>, used| limit.map_or(u64::MAX, |max| max.saturating_sub(used));
     left(options.max_in_flight, group.leased).min(left(options.max_per_second, recent))
@@ -25,10 +35,9 @@ pub fn allowed_from(options: &GroupOptions, group: &Group, now: LeaseTimeMs) -> 
 }
 
 /// Records deliveries for `max_per_second`, and forgets those that do not count any more.
-pub fn record(group: &mut Group, count: u64, now: LeaseTimeMs) {
-    group.recent.retain(|recent| recent.until > now);
-    let until = now.saturating_add(SECOND_MS).div_ceil(RATE_STEP_MS);
-    let until = until.saturating_mul(RATE_STEP_MS);
+pub fn record(options: &GroupOptions, group: &mut Group, count: u64, now: LeaseTimeMs) {
+    group.recent.retain(|of| count_at(options, of, now));
+    let until = counts_until(options, now);
     match group.recent.last_mut() {
         Some(last) if last.until == until => last.count += count,
         _ => group.recent.push(Deliveries { until, count }),

@@ -14,7 +14,7 @@ use types::queue::GroupOptions;
 use super::index::Index;
 use super::options::options;
 use super::records::{Item, Place, Status, Summary};
-use super::removal;
+use super::{removal, shares};
 use crate::groups::failure::{CommandFailure, into_result, invalid};
 use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
@@ -51,6 +51,7 @@ fn run(
     });
     let complete = true;
     record::store(batch, key, &Group { complete, ..record });
+    shares::follow_cap(batch, (topic, group), &options)?;
     let mut left = ARRANGE_MAX;
     for partition in 0..command.partitions {
         let place = (topic, group, partition);
@@ -103,11 +104,13 @@ fn too_many() -> CommandFailure {
 fn add(index: &mut Index<'_>, offset: Offset, item: Item) -> storage::Result<()> {
     let (topic, group, partition) = index.place;
     if let Some(fetched) = fetch::fetch_one(index.batch, (topic, group), partition, offset)? {
-        return index.add(offset, fetched.message()?.sender(), item);
+        return index.add(offset, Some(&fetched.message()?), item);
     }
     // Retention has removed the message. Add it anyway, so that its lease learns of the removal.
     let is_leased = item.status() == Status::Leased;
-    index.add(offset, ("", ""), item)?;
+    // Only a leased item keeps its share, because any other one enters the lane of nobody.
+    let share = item.share.filter(|_| is_leased);
+    index.add(offset, None, Item { share, ..item })?;
     match is_leased {
         true => Ok(()),
         false => index.remove_missed(offset),

@@ -109,11 +109,17 @@ impl Index<'_> {
             for step in steps {
                 let at = match step.state() {
                     StepState::Signalled => step.at,
-                    StepState::Done | StepState::TimedOut | StepState::Waiting => now,
+                    _ => now,
                 };
                 if delivery.steps.len() < HISTORY_STEPS_MAX {
                     let (name, state) = (step.name.clone(), step.state);
-                    delivery.steps.push(StepTime { name, state, at });
+                    let child = step.child.as_ref().and_then(|of| of.job.clone());
+                    delivery.steps.push(StepTime {
+                        name,
+                        state,
+                        at,
+                        child,
+                    });
                 } else {
                     delivery.steps_omitted = delivery.steps_omitted.saturating_add(1);
                 }
@@ -141,13 +147,15 @@ impl Index<'_> {
         };
         let message = fetched.message()?;
         let queued_at = self.item(offset)?.queued_at.unwrap_or(message.wall_time);
+        let notes = message.notes()?;
         Ok(Some(Delivery {
             partition,
             offset,
             user: message.author()?,
             key: message.key.to_owned(),
             queued_at: queued_at.min(self.at.wall_time),
-            traceparent: message.notes()?.traceparent,
+            parent: notes.lineage_in(group).map(|of| of.parent.clone()),
+            traceparent: notes.traceparent,
             ..Delivery::default()
         }))
     }

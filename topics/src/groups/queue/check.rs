@@ -1,17 +1,18 @@
 //! The rules of the options of groups and of their indexes ([`crate::check`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use storage::check::{Fields, under, violation};
 use storage::keys::queues::{self as keys, Part};
 use storage::keys::topics as topic_keys;
 use storage::{Direction, KeyRange, Result, ensure};
-use types::ids::{LeaseTimeMs, Offset};
+use types::ids::{LeaseTimeMs, Offset, TopicId};
 
-use super::index::lane_and_chain;
-use super::options;
-use super::records::{Item, Lane, Links, List, Place, Status};
+use super::numbers::lists_of;
+use super::records::{Item, Lane, Links, List, Place, Share, Status};
+use super::shares::{Loads, NOBODY, all_loads};
+use super::{due, options};
 use crate::check::state::State;
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
@@ -22,7 +23,7 @@ use crate::{fetch, message};
 pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (topic, name) = (fields.u32()?, fields.name()?);
-    state.partitions_with_queues(topic)?;
+    let partitions = state.partitions_with_queues(topic)?;
     let options = options::options(state.read, topic, &name)?;
     let options = options.ok_or_else(|| violation("the key is too long"))?;
     let group: Option<Group> = record::load(state.read, &topic_keys::group(topic, &name))?;
@@ -30,6 +31,9 @@ pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         group.is_some_and(|group| group.complete),
         "group {name:?} of topic {topic} has options, but no positions"
     );
+    if options.max_in_flight_per_user.is_some() {
+        loads(state, (topic, &name), partitions)?;
+    }
     let Some(dead) = options.dead_letter else {
         return Ok(());
     };
@@ -48,6 +52,23 @@ pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
             pending.extend(queues.filter_map(|(_, _, of)| Some(of.dead_letter?.topic_id)));
         }
     }
+    Ok(())
+}
+
+/// The loads of a group count the leased items of each user.
+fn loads(state: &State<'_>, (topic, group): (TopicId, &str), partitions: u32) -> Result<()> {
+    let mut found = BTreeMap::new();
+    for place in (0..partitions).map(|partition| (topic, group, partition)) {
+        for (_, offset) in due::leased(state.read, place, usize::MAX)? {
+            let user = item_at(state, place, offset)?.share.unwrap_or(NOBODY);
+            *found.entry(user).or_insert(0) += 1;
+        }
+    }
+    found.remove(&NOBODY);
+    ensure!(
+        found == all_loads(state.read, topic, group)?,
+        "group {group:?} has miscounted the leases of a user"
+    );
     Ok(())
 }
 
@@ -99,25 +120,58 @@ pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> R
     Ok(())
 }
 
+/// Returns the lists of lanes, each with its share if the group has a cap. Exactly the shares of
+/// the users below the cap have a turn.
+fn lists_of_lanes(
+    state: &State<'_>,
+    place: Place<'_>,
+    turns: List,
+) -> Result<Vec<(Option<u64>, List)>> {
+    let options = options::options(state.read, place.0, place.1)?.unwrap_or_default();
+    if options.max_in_flight_per_user.is_none() {
+        return Ok(vec![(None, turns)]);
+    }
+    let mut with_turn = BTreeSet::new();
+    walk(turns, |user| {
+        with_turn.insert(user);
+        Ok(record::required::<Share>(state.read, &key(place, Part::Share, user))?.in_turns)
+    })?;
+    let (loads, mut lists) = (Loads::new(place, &options), Vec::new());
+    for pair in under(state.read, &prefix(place, Part::Share)) {
+        let (key, stored) = pair?;
+        let (user, share): (_, Share) = (number_in(&key), record::decode(&key, &stored)?);
+        let has_room = loads.has_room(state.read, user)?;
+        ensure!(
+            [share.has_turn, with_turn.contains(&user)] == [has_room; 2],
+            "the turn of share {user:x} does not follow its load"
+        );
+        ensure!(share.lanes.first.is_some(), "the share {user:x} is empty");
+        lists.push((Some(user), share.lanes));
+    }
+    Ok(lists)
+}
+
 /// Returns the number of items in the lanes. Each lane must have a turn and items of its own.
 fn in_lanes(state: &State<'_>, place: Place<'_>, turns: List) -> Result<u64> {
-    let mut ready = 0;
-    let with_turn = walk(turns, |number| {
-        let mut lane: Lane = record::required(state.read, &key(place, Part::Lane, number))?;
-        ensure!(
-            lane.first().is_some(),
-            "the empty lane {number:x} has a turn"
-        );
-        for status in [Status::Retry, Status::Fresh] {
-            ready += walk(*lane.list(status), |offset| {
-                let item = item_at(state, place, offset)?;
-                let belongs = (item.status(), item.lane) == (status, number);
-                ensure!(belongs, "offset {offset} is in the wrong lane");
-                Ok(item.in_lane)
-            })?;
-        }
-        Ok(lane.in_turns)
-    })?;
+    let (mut ready, mut with_turn) = (0, 0);
+    for (share, lanes) in lists_of_lanes(state, place, turns)? {
+        with_turn += walk(lanes, |number| {
+            let mut lane: Lane = record::required(state.read, &key(place, Part::Lane, number))?;
+            ensure!(
+                lane.first().is_some(),
+                "the empty lane {number:x} has a turn"
+            );
+            for status in [Status::Retry, Status::Fresh] {
+                ready += walk(*lane.list(status), |offset| {
+                    let item = item_at(state, place, offset)?;
+                    let belongs = (item.status(), item.share, item.lane) == (status, share, number);
+                    ensure!(belongs, "offset {offset} is in the wrong lane");
+                    Ok(item.in_lane)
+                })?;
+            }
+            Ok(lane.in_turns)
+        })?;
+    }
     let mut lanes = under(state.read, &prefix(place, Part::Lane));
     let lanes = lanes.try_fold(0, |lanes, pair| pair.map(|_| lanes + 1))?;
     ensure!(
@@ -179,9 +233,20 @@ pub(crate) fn index_record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resu
     const CHAIN: u8 = Part::Chain as u8;
     const LANE: u8 = Part::Lane as u8;
     const DELAY: u8 = Part::Delay as u8;
+    const SHARE: u8 = Part::Share as u8;
     let mut fields = Fields::of(key);
     let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
     let place = (topic, group.as_str(), partition);
+    if key.starts_with(&keys::loads_prefix(topic, &group)) || fields.rest().first() == Some(&SHARE)
+    {
+        // With a cap, `queue` and `summary` check these records.
+        let options = options::options(state.read, topic, &group)?.unwrap_or_default();
+        ensure!(
+            options.max_in_flight_per_user.is_some(),
+            "group {group:?} has no cap"
+        );
+        return Ok(());
+    }
     let cursor = cursor_at(state, place)?;
     ensure!(cursor.queue.is_some(), "group {group:?} has no index");
     match (fields.byte()?, fields.u64()?) {
@@ -252,7 +317,8 @@ fn item(
     if let Some(fetched) = fetch::fetch_one(state.read, (topic, group), partition, offset)?
         && let Some(options) = options::options(state.read, topic, group)?
     {
-        let fits = (item.lane, item.chain) == lane_and_chain(&options, fetched.message()?.sender());
+        let lists = lists_of(&options, Some(&fetched.message()?))?;
+        let fits = (item.share, item.lane, item.chain) == lists;
         ensure!(fits, "offset {offset} was indexed for other options");
     }
     Ok(())

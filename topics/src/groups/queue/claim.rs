@@ -66,7 +66,7 @@ pub fn grant(
     index.finish()?;
     if options.max_per_second.is_some() && !granted.is_empty() {
         let mut group: Group = record::required(batch, &group_key)?;
-        allowance::record(&mut group, granted.len() as u64, at.lease_time);
+        allowance::record(options, &mut group, granted.len() as u64, at.lease_time);
         record::store(batch, group_key, &group);
     }
     granted.sort_unstable();

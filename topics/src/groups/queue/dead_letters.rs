@@ -95,7 +95,7 @@ fn redrive_one(
         if item.has_steps {
             return_steps(index.batch, place, origin.offset, steps)?;
         }
-        index.add(origin.offset, copy.sender(), item)?;
+        index.add(origin.offset, Some(&copy), item)?;
         index.keep_in_new_index(origin.offset);
     } else if Feature::KeptSteps.is_in(at.apply_version)
         && !steps.is_empty()

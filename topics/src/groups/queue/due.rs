@@ -10,6 +10,11 @@ use crate::groups::partition;
 use crate::groups::record::{self, Cursor};
 use crate::limits::GROUP_IN_FLIGHT_MAX;
 
+/// Returns true if the partition has a message to grant.
+pub fn has_turn(cursor: &Cursor) -> bool {
+    (cursor.queue).is_some_and(|of| of.turns.first.is_some() && of.leased < GROUP_IN_FLIGHT_MAX)
+}
+
 /// Returns the lease time from which a claim would grant messages or tend the partition.
 pub fn claimable_at(
     read: &dyn Read,
@@ -17,8 +22,7 @@ pub fn claimable_at(
     cursor: &Cursor,
     tail: Tail,
 ) -> storage::Result<Option<LeaseTimeMs>> {
-    let summary = cursor.queue.unwrap_or_default();
-    if summary.turns.first.is_some() && summary.leased < GROUP_IN_FLIGHT_MAX {
+    if has_turn(cursor) {
         return Ok(Some(0));
     }
     tending_at(read, place, cursor, tail)

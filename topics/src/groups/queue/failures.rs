@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use storage::{keys, purges};
+use types::children::ChildState;
 use types::history::{DeadLetterPlace, DeliveryOutcome};
 use types::ids::{LeaseTimeMs, Offset};
 use types::partition::partition_of;
@@ -9,7 +10,9 @@ use types::queue::DeadLetterMark;
 use types::steps::Step;
 
 use super::index::{Index, LetGo};
+use super::records::Status;
 use crate::fetch::{self, Fetched};
+use crate::groups::children::links;
 use crate::groups::record;
 use crate::groups::steps::stored;
 use crate::message::{Message, Notes, Origin};
@@ -51,6 +54,15 @@ impl Index<'_> {
         self.delay(offset, at)
     }
 
+    /// Lets an item be delivered again now, if a wait has delayed it. A backoff goes on.
+    pub fn end_wait(&mut self, offset: Offset) -> storage::Result<()> {
+        let item = self.get(offset)?;
+        match item.is_some_and(|item| item.has_waited && item.status() == Status::Delayed) {
+            true => self.retry_at(offset, self.at.lease_time),
+            false => Ok(()),
+        }
+    }
+
     /// Returns true if retention has removed the message of an item.
     pub fn is_removed(&mut self, offset: Offset, tail: Tail) -> storage::Result<bool> {
         Ok(offset < tail.earliest && !self.item(offset)?.is_redriven)
@@ -76,6 +88,8 @@ impl Index<'_> {
             self.change_delivery(number, |last| last.set_outcome(DeliveryOutcome::Dropped))?;
             self.cursor.dropped += 1;
         }
+        let error = self.item(offset)?.error.clone();
+        self.end_child(offset, ChildState::Failed, &error)?;
         self.remove(offset, LetGo::Lost)?;
         Ok(bytes)
     }
@@ -95,7 +109,7 @@ impl Index<'_> {
             offset: fetched.offset,
             deliveries: item.deliveries,
             error: item.error.clone(),
-            wall_time: message.written_at()?,
+            wall_time: (message.notes()?.origin).map_or(message.wall_time, |of| of.wall_time),
         };
         let delivery = item.delivery;
         let steps = match item.has_steps {
@@ -119,6 +133,12 @@ impl Index<'_> {
         // The planner refuses loops, so this never changes the index that is open here.
         let offset = append::append_one(self.batch, self.at, dead.topic_id, to, &mut letter)?;
         let bytes = fetched.raw().len() + notes.len() + steps_bytes;
+        let letter = DeadLetterPlace {
+            topic_id: dead.topic_id,
+            partition: to,
+            offset,
+        };
+        links::follow_letter(self.batch, &steps, letter)?;
         let mark = DeadLetterMark {
             topic_id,
             group: group.to_owned(),
@@ -130,11 +150,7 @@ impl Index<'_> {
         record::store(self.batch, key, &mark);
         self.change_delivery(delivery, |last| {
             last.set_outcome(DeliveryOutcome::DeadLetter);
-            last.dead_letter = Some(DeadLetterPlace {
-                topic_id: dead.topic_id,
-                partition: to,
-                offset,
-            });
+            last.dead_letter = Some(letter);
         })?;
         Ok(bytes)
     }

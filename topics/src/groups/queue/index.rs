@@ -2,16 +2,19 @@
 
 use std::ops::Range;
 
-use sha2::{Digest, Sha256};
 use storage::keys::queues::Part;
 use storage::{Batch, Direction, KeyRange, Read, keys};
 use types::Feature;
+use types::children::ChildState;
 use types::ids::{LeaseTimeMs, Offset};
-use types::queue::{FairBy, GroupOptions};
+use types::queue::GroupOptions;
 
-use super::lists::Records;
-use super::records::{Item, Lane, List, Place, Status, Summary};
+use super::lists::{LinksOf, Records};
+use super::numbers::lists_of;
+use super::records::{Item, Lane, List, Place, Share, Status, Summary};
+use super::shares::{Loads, seat};
 use crate::ApplyContext;
+use crate::groups::children::links::Outcome;
 use crate::groups::history::Recorder;
 use crate::groups::holdings::Holdings;
 use crate::groups::lease::{HoldsLeases, LeasedOffsets};
@@ -19,6 +22,13 @@ use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group};
 use crate::groups::steps::{kept, stored};
 use crate::message::Message;
+
+/// The error of a child that retention has removed.
+pub const RETAINED: &str = "retention has removed its message";
+
+/// Adds a lane to a list, takes it out, or moves it.
+type LaneChange =
+    fn(&mut Records<Lane>, &dyn Read, (&mut List, LinksOf<Lane>), u64) -> storage::Result<()>;
 
 /// The reason why a lease stops holding an item.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,10 +54,14 @@ pub struct Index<'b> {
     pub moved_bytes: usize,
     /// The history, if this command has used it.
     pub recorder: Option<Recorder>,
+    /// The children that this command has ended, whose parents [`Index::finish`] tells.
+    pub ended: Vec<(Offset, Outcome)>,
     stored: Cursor,
     items: Records<Item>,
     chains: Records<List>,
     lanes: Records<Lane>,
+    shares: Records<Share>,
+    loads: Loads<'b>,
     holdings: Holdings,
     /// True if the item at `committed` was removed.
     has_lost_first: bool,
@@ -72,11 +86,14 @@ impl<'b> Index<'b> {
             summary: summary.ok_or_else(|| record::corrupt(&key, "the group has no index"))?,
             moved_bytes: 0,
             recorder: None,
+            ended: Vec::new(),
             stored: cursor.clone(),
             cursor,
             items: Records::new(place, Part::Item),
             chains: Records::new(place, Part::Chain),
             lanes: Records::new(place, Part::Lane),
+            shares: Records::new(place, Part::Share),
+            loads: Loads::new(place, options),
             holdings: Holdings::default(),
             has_lost_first: false,
         })
@@ -131,6 +148,7 @@ impl<'b> Index<'b> {
         );
         let item = Item {
             has_steps: head.is_some(),
+            is_child: message.key.is_empty() && message.notes()?.lineage_in(self.place.1).is_some(),
             ..Item::default()
         };
         self.cursor.next += 1;
@@ -140,7 +158,7 @@ impl<'b> Index<'b> {
         if head.is_some_and(|head| head.is_cancelled) {
             stored::forget(self.batch, self.place, offset)?;
         } else if !message.is_erased() {
-            return self.add(offset, message.sender(), item);
+            return self.add(offset, Some(message), item);
         }
         if self.cursor.open == 0 {
             self.cursor.committed = self.cursor.next;
@@ -150,20 +168,21 @@ impl<'b> Index<'b> {
 
     /// Adds a message below [`Cursor::next`] at the end of its chain. `item` is its history. It
     /// stays leased or delayed if it is, and otherwise becomes ready in its turn. If it names a
-    /// chain, it keeps that one, so `user` and `key` can be unknown.
+    /// chain, it keeps that one, so the message can be gone.
     pub fn add(
         &mut self,
         offset: Offset,
-        (user, key): (&str, &str),
+        message: Option<&Message<'_>>,
         item: Item,
     ) -> storage::Result<()> {
         let (status, until) = (item.status(), item.until);
-        let (lane, chain) = lane_and_chain(self.options, (user, key));
+        let (share, lane, chain) = lists_of(self.options, message)?;
         let chain = item.chain.filter(|_| self.options.ordered_by_key).or(chain);
         let item = Item {
             status: Status::Blocked.into(),
             lane,
             chain,
+            share: share.map(|new| item.share.unwrap_or(new)),
             ..item
         };
         self.cursor.open += 1;
@@ -199,7 +218,7 @@ impl<'b> Index<'b> {
             _ => Status::Retry,
         };
         item.set_status(status);
-        let number = item.lane;
+        let (number, share) = (item.lane, item.share);
         let known = self.lanes.get(self.batch, number)?;
         let mut lane = known.unwrap_or_default();
         let list = lane.list(status);
@@ -207,11 +226,45 @@ impl<'b> Index<'b> {
             .push(self.batch, (list, |item| &mut item.in_lane), offset)?;
         self.lanes.set(number, Some(lane));
         if known.is_none() {
-            let turns = &mut self.summary.turns;
-            self.lanes
-                .push(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+            self.change_turns(share, number, Records::push)?;
         }
         Ok(())
+    }
+
+    /// Changes the place of a lane in its share, or else in the turns.
+    fn change_turns(
+        &mut self,
+        share: Option<u64>,
+        lane: u64,
+        how: LaneChange,
+    ) -> storage::Result<()> {
+        let links: LinksOf<Lane> = |lane| &mut lane.in_turns;
+        let Some(user) = share else {
+            return how(
+                &mut self.lanes,
+                self.batch,
+                (&mut self.summary.turns, links),
+                lane,
+            );
+        };
+        let mut share = self.shares.get(self.batch, user)?.unwrap_or_default();
+        how(&mut self.lanes, self.batch, (&mut share.lanes, links), lane)?;
+        self.shares.set(user, Some(share));
+        self.seat(user)
+    }
+
+    /// Counts a lease of an item with this share, or its end.
+    fn add_load(&mut self, share: Option<u64>, change: i64) -> storage::Result<()> {
+        let Some(user) = share else {
+            return Ok(());
+        };
+        self.loads.add(self.batch, user, change)?;
+        self.seat(user)
+    }
+
+    fn seat(&mut self, user: u64) -> storage::Result<()> {
+        let user = (user, self.loads.has_room(self.batch, user)?);
+        seat(self.batch, &mut self.shares, &mut self.summary.turns, user)
     }
 
     /// Lets a detached item wait until a lease time.
@@ -241,6 +294,8 @@ impl<'b> Index<'b> {
         let item = self.items.change(self.batch, offset)?;
         item.set_status(Status::Leased);
         item.until = until;
+        let share = item.share;
+        self.add_load(share, 1)?;
         self.summary.leased += 1;
         let (topic, group, partition) = self.place;
         let key = keys::topics::deadline(topic, group, partition, until, offset);
@@ -281,12 +336,13 @@ impl<'b> Index<'b> {
     pub fn detach(&mut self, offset: Offset) -> storage::Result<()> {
         let (topic, group, partition) = self.place;
         let item = self.items.change(self.batch, offset)?;
-        let (status, until, number) = (item.status(), item.until, item.lane);
+        let (status, until, number, share) = (item.status(), item.until, item.lane, item.share);
         item.set_status(Status::Blocked);
         match status {
             Status::Blocked => {}
             Status::Leased => {
                 self.summary.leased -= 1;
+                self.add_load(share, -1)?;
                 self.batch.delete(keys::topics::deadline(
                     topic, group, partition, until, offset,
                 ));
@@ -302,9 +358,7 @@ impl<'b> Index<'b> {
                 self.items
                     .unlink(self.batch, (list, |item| &mut item.in_lane), offset)?;
                 if lane.first().is_none() {
-                    let turns = &mut self.summary.turns;
-                    self.lanes
-                        .unlink(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+                    self.change_turns(share, number, Records::unlink)?;
                     self.lanes.set(number, None);
                 }
             }
@@ -314,7 +368,11 @@ impl<'b> Index<'b> {
 
     /// Returns the offset of the item whose turn it is.
     pub fn next_turn(&mut self) -> storage::Result<Option<Offset>> {
-        let Some(number) = self.summary.turns.first else {
+        let mut turns = self.summary.turns;
+        if let (Some(user), Some(_)) = (turns.first, self.options.max_in_flight_per_user) {
+            turns = self.shares.change(self.batch, user)?.lanes;
+        }
+        let Some(number) = turns.first else {
             return Ok(None);
         };
         let first = self.lanes.change(self.batch, number)?.first();
@@ -322,16 +380,15 @@ impl<'b> Index<'b> {
         first.ok_or_else(empty).map(Some)
     }
 
-    /// Detaches the item of [`Index::next_turn`], and moves its lane to the end of the turns.
+    /// Detaches the item of [`Index::next_turn`], and moves its lane and its share to the end.
     pub fn take_turn(&mut self, offset: Offset) -> storage::Result<()> {
-        let number = self.item(offset)?.lane;
+        let Item { lane, share, .. } = *self.item(offset)?;
         self.detach(offset)?;
-        let turns = &mut self.summary.turns;
-        if turns.first == Some(number) && turns.last != Some(number) {
-            self.lanes
-                .unlink(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
-            self.lanes
-                .push(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+        self.change_turns(share, lane, Records::rotate)?;
+        if let Some(user) = share {
+            let turns = &mut self.summary.turns;
+            self.shares
+                .rotate(self.batch, (turns, |share| &mut share.in_turns), user)?;
         }
         Ok(())
     }
@@ -348,8 +405,13 @@ impl<'b> Index<'b> {
         Ok(())
     }
 
-    /// Removes an item in any state with its steps, and wakes the next one of its chain.
+    /// Removes an item in any state with its steps, and wakes the next one of its chain. A child
+    /// that has no other outcome is done without a result, or else was lost to retention.
     pub fn remove(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
+        match reason {
+            LetGo::Done => self.end_child(offset, ChildState::Done, "")?,
+            LetGo::Returned | LetGo::Lost => self.end_child(offset, ChildState::Lost, RETAINED)?,
+        }
         self.detach(offset)?;
         self.let_go(offset, reason)?;
         let item = self.items.change(self.batch, offset)?;
@@ -391,6 +453,7 @@ impl<'b> Index<'b> {
         self.items.store(self.batch);
         self.chains.store(self.batch);
         self.lanes.store(self.batch);
+        self.shares.store(self.batch);
         let Cursor {
             committed, next, ..
         } = self.cursor;
@@ -419,8 +482,9 @@ impl<'b> Index<'b> {
             }
             record::store(self.batch, key, &record);
         }
-        self.holdings
-            .store(self.batch, topic, group, self.at.lease_time)?;
+        std::mem::take(&mut self.holdings).store(self.batch, topic, group, self.at.lease_time)?;
+        self.loads.store(self.batch)?;
+        self.tell_parents()?;
         Ok(self.cursor)
     }
 }
@@ -441,24 +505,4 @@ impl HoldsLeases for Index<'_> {
         }
         Ok(found)
     }
-}
-
-/// Returns the lane of a message with this user and key, and its chain if it has to keep its order.
-pub fn lane_and_chain(options: &GroupOptions, (user, key): (&str, &str)) -> (u64, Option<u64>) {
-    let lane = match options.fair_by() {
-        FairBy::Nothing => 0,
-        FairBy::User => hash(user, ""),
-        FairBy::Key => hash(user, key),
-    };
-    let is_ordered = options.ordered_by_key && !key.is_empty();
-    (lane, is_ordered.then(|| hash(user, key)))
-}
-
-/// Returns the number of a lane or chain. The hash is cryptographic, so that no user can choose a
-/// key whose messages delay those of another user. It must never change.
-fn hash(user: &str, key: &str) -> u64 {
-    // UTF-8 never contains 0xff.
-    let hasher = Sha256::new_with_prefix(user).chain_update([0xff]);
-    let digest = hasher.chain_update(key).finalize();
-    u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
 }

@@ -86,6 +86,20 @@ impl<R: Message + Default + Clone> Records<R> {
         Ok(())
     }
 
+    /// Moves a record to the end of a list, if it is the first one.
+    pub fn rotate(
+        &mut self,
+        read: &dyn Read,
+        (list, links): (&mut List, LinksOf<R>),
+        number: u64,
+    ) -> storage::Result<()> {
+        if list.first == Some(number) && list.last != Some(number) {
+            self.unlink(read, (&mut *list, links), number)?;
+            self.push(read, (list, links), number)?;
+        }
+        Ok(())
+    }
+
     /// Takes a record out of a list that contains it.
     pub fn unlink(
         &mut self,

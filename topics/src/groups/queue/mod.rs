@@ -16,6 +16,8 @@
 //!   depending on `fair_by`. Items that have failed come before the others.
 //! - The **turns** list the lanes that have items. A claim takes one item from the first lane, and
 //!   moves that lane to the end.
+//! - With `max_in_flight_per_user`, a **share** lists the lanes of one user, and the turns list the
+//!   shares of the users who are below that cap.
 //!
 //! All of these are linked lists, so a claim reads a few records by their keys. Its time depends
 //! neither on the backlog nor on the tombstones of finished items. Only the ends of leases and of
@@ -28,6 +30,7 @@ pub mod allowance;
 pub mod arrange;
 pub mod arrival;
 mod attempts;
+mod cancel;
 pub mod check;
 pub mod claim;
 pub mod dead_letters;
@@ -35,14 +38,16 @@ pub mod due;
 mod failures;
 pub mod index;
 pub mod jobs;
-mod lists;
+pub mod lists;
 pub mod notify;
+mod numbers;
 pub mod options;
 pub mod pending;
 pub mod records;
 pub mod removal;
 pub mod repair;
 pub mod settle;
+mod shares;
 pub mod tend;
 #[cfg(test)]
 mod tests;

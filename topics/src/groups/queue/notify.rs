@@ -1,15 +1,9 @@
 //! Sends signals to the messages of a key, and cancels them. Both follow the key's chains.
-//!
-//! A cancel removes a message that is not leased. It marks a leased one, which
-//! [`Index::retry_at`] and [`Index::give_up`] then remove.
-
-use std::collections::BTreeSet;
 
 use storage::check::{Fields, under};
 use storage::keys::queues::{Part, numbered, part_prefix};
 use storage::{Batch, Read, keys, purges};
 use types::command::{Notify, Signal};
-use types::history::DeliveryOutcome;
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
 use types::limits::SIGNAL_VALUE_MAX_BYTES;
 use types::outcome::CommandResult;
@@ -18,18 +12,17 @@ use types::queue::GroupOptions;
 use types::steps::{Step, StepState};
 use types::{Error, ErrorCode, Feature};
 
-use super::index::{Index, LetGo, lane_and_chain};
-use super::options;
+use super::index::Index;
+use super::numbers::chain_of;
 use super::records::{Item, List, Place, Status};
+use super::{cancel, options};
+use crate::groups::children::links;
 use crate::groups::failure::{CommandFailure, into_result};
-use crate::groups::lease::{HoldsLeases, Lease};
-use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor};
 use crate::groups::steps::commands::{check_name, check_size};
 use crate::groups::steps::stored::{Head, Stored, head_key};
 use crate::limits::{
-    CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
-    NOTIFY_READ_MAX_BYTES,
+    NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX, NOTIFY_READ_MAX_BYTES,
 };
 use crate::{ApplyContext, fetch};
 
@@ -113,7 +106,7 @@ fn run(
     let count = count(&groups)?;
     match &command.signal {
         Some(signal) => send(batch, at, (command, signal), &groups)?,
-        None => cancel(batch, at, command.topic_id, &groups)?,
+        None => cancel_found(batch, at, command.topic_id, &groups)?,
     }
     Ok(CommandResult::Reached(count))
 }
@@ -211,7 +204,7 @@ impl Search {
         preferred: Option<&Signal>,
     ) -> storage::Result<()> {
         let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
-        let (_, Some(number)) = lane_and_chain(&self.options, sender) else {
+        let Some(number) = chain_of(&self.options, sender) else {
             return Ok(());
         };
         let partition = partition_of(owner, &command.key, command.partitions);
@@ -314,8 +307,8 @@ fn send(
             at: at.wall_time,
             number: stored.head.next_number,
             lease_time: at.lease_time,
-            signal: String::new(),
             is_unused: true,
+            ..Step::default()
         };
         stored.add(&step);
         stored.check_limits()?;
@@ -326,75 +319,31 @@ fn send(
         stored.finish(batch);
         let mut index = Index::open(batch, at, place, options)?;
         index.keep_in_new_index(offset);
-        let item = index.item(offset)?;
-        item.has_steps = true;
-        // Without `has_waited`, the delay is a backoff.
-        if is_awaited && item.has_waited && item.status() == Status::Delayed {
-            index.retry_at(offset, at.lease_time)?;
+        index.item(offset)?.has_steps = true;
+        if is_awaited {
+            index.end_wait(offset)?;
         }
         index.finish()?;
     }
     Ok(())
 }
 
-fn cancel(
+fn cancel_found(
     batch: &mut Batch,
     at: ApplyContext,
     topic: TopicId,
     groups: &[Search],
 ) -> storage::Result<()> {
+    let mut descendants = Vec::new();
     for search in groups {
         for found in search.found.chunk_by(|a, b| a.partition == b.partition) {
             let place = (topic, search.group.as_str(), found[0].partition);
-            let mut index = Index::open(batch, at, place, &search.options)?;
-            let mut leases = BTreeSet::new();
-            for found in found {
-                leases.extend(index.cancel(found.offset)?);
+            let offsets = found.iter().map(|found| found.offset);
+            cancel::messages(batch, at, (place, &search.options), offsets.clone())?;
+            for offset in offsets {
+                descendants.extend(links::descendants(batch, place, offset)?);
             }
-            for lease in leases {
-                index.begin_grace(lease)?;
-            }
-            index.finish()?;
         }
     }
-    Ok(())
-}
-
-impl Index<'_> {
-    /// Removes an item, or marks it if a live lease holds it. Returns the lease at the first mark.
-    fn cancel(&mut self, offset: Offset) -> storage::Result<Option<LeaseId>> {
-        self.keep_in_new_index(offset);
-        let (at, item) = (self.at, self.item(offset)?);
-        if item.status() != Status::Leased || item.until <= at.lease_time {
-            match item.status() {
-                Status::Leased => self.end_attempt(offset, DeliveryOutcome::Cancelled, "")?,
-                _ => self.record_cancel(offset)?,
-            }
-            return self.remove(offset, LetGo::Lost).map(|()| None);
-        }
-        if item.is_cancelled() {
-            return Ok(None);
-        }
-        item.cancelled_at = at.version.index;
-        let lease = item.lease();
-        let key = keys::steps::cancel(self.place.0, self.place.1, self.place.2, offset);
-        self.batch.put(key, Vec::new());
-        Ok(lease)
-    }
-
-    /// Lets a lease expire after the grace time, if it holds only cancelled messages.
-    fn begin_grace(&mut self, id: LeaseId) -> storage::Result<()> {
-        let key = keys::topics::lease(self.place.0, self.place.1, &id.text());
-        let mut lease = Lease {
-            id,
-            record: record::required(self.batch, &key)?,
-        };
-        let held = self.find_offsets(id, &lease.granted())?.held;
-        if self.are_cancelled(&held)? {
-            lease.record.expires = self.at.lease_time.saturating_add(CANCEL_GRACE_MS);
-            self.expire_at(held, lease.record.expires)?;
-            record::store(self.batch, key, &lease.record);
-        }
-        Ok(())
-    }
+    cancel::children(batch, at, &descendants)
 }

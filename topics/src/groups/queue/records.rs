@@ -35,7 +35,7 @@ pub struct Links {
 /// The summary of a partition's index. It is part of the cursor.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Summary {
-    /// The lanes that have items, in the order of their turns.
+    /// The lanes or the shares that have items, in the order of their turns.
     #[prost(message, required, tag = "1")]
     pub turns: List,
     /// Number of leased items.
@@ -158,6 +158,12 @@ pub struct Item {
     /// The time of its claim, until the attempt has ended.
     #[prost(int64, optional, tag = "17")]
     pub leased_at: Option<WallTimeUs>,
+    /// True if its parent may need its outcome.
+    #[prost(bool, tag = "18")]
+    pub is_child: bool,
+    /// The number of its user's share, if the group has `max_in_flight_per_user`.
+    #[prost(fixed64, optional, tag = "19")]
+    pub share: Option<u64>,
 }
 
 impl Item {
@@ -184,7 +190,7 @@ impl Item {
 /// The ready items that take one turn together.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Lane {
-    /// Its neighbours in [`Summary::turns`].
+    /// Its neighbours in [`Summary::turns`] or [`Share::lanes`].
     #[prost(message, required, tag = "1")]
     pub in_turns: Links,
     /// The items that were granted before.
@@ -208,6 +214,20 @@ impl Lane {
             _ => &mut self.fresh,
         }
     }
+}
+
+/// The lanes of one user in a partition. It exists while there are any.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Share {
+    /// Its neighbours in [`Summary::turns`].
+    #[prost(message, required, tag = "1")]
+    pub in_turns: Links,
+    /// The lanes, in the order of their turns.
+    #[prost(message, required, tag = "2")]
+    pub lanes: List,
+    /// True if it is in [`Summary::turns`], because its user is below the cap.
+    #[prost(bool, tag = "3")]
+    pub has_turn: bool,
 }
 
 #[cfg(test)]
@@ -258,6 +278,18 @@ mod tests {
         };
         let times = "60016801700e780f800110880111";
         assert_eq!(hex(&with_times), format!("{frozen}{times}"));
+        let child = Item {
+            is_child: true,
+            share: Some(19),
+            ..Item::default()
+        };
+        assert_eq!(hex(&child), "1a002a0090010199011300000000000000");
+        let share = Share {
+            in_turns: links,
+            lanes: list,
+            has_turn: true,
+        };
+        assert_eq!(hex(&share), "0a04080110021204080110021801");
         let lane = Lane {
             in_turns: links,
             retries: list,

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use storage::keys::encoding::take_name;
+use storage::keys::queues::Part;
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
 use types::Feature;
@@ -10,8 +11,11 @@ use types::history::DeliveryOutcome;
 use types::ids::{Offset, PartitionId, TopicId};
 
 use super::index::Index;
-use super::records::Place;
+use super::lists::Records;
+use super::records::{Item, Place};
+use super::shares::Loads;
 use super::{due, options};
+use crate::groups::children::links;
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::partition;
@@ -47,10 +51,23 @@ pub fn forget_items(batch: &mut Batch, place: Place<'_>) -> storage::Result<Curs
     if cursor.open == 0 {
         return Ok(cursor);
     }
+    let mut loads = Loads::new(
+        place,
+        &options::options(batch, topic, group)?.unwrap_or_default(),
+    );
+    let items = Records::<Item>::new(place, Part::Item);
+    for (_, offset) in due::leased(batch, place, usize::MAX)? {
+        // All items of a partition have a share, or none has.
+        match items.get(batch, offset)?.and_then(|item| item.share) {
+            Some(user) => loads.add(batch, user, -1)?,
+            None => break,
+        }
+    }
     for kind in [Kind::QueueIndex, Kind::Deadline] {
         batch.delete_range(partition::all(kind, topic, group, partition));
     }
     record::store(batch, key, &cursor.moved_to(cursor.next));
+    loads.store(batch)?;
     let key = keys::topics::group(topic, group);
     let mut record: Group = record::required(batch, &key)?;
     let leased = cursor.queue.map_or(0, |summary| summary.leased);
@@ -60,7 +77,7 @@ pub fn forget_items(batch: &mut Batch, place: Place<'_>) -> storage::Result<Curs
 }
 
 /// Same as [`forget_items`], but also ends the leases and removes the copies. The attempts that
-/// run get `reason` as their error.
+/// run and the children that are lost get `reason` as their error.
 pub fn forget_all(
     batch: &mut Batch,
     at: ApplyContext,
@@ -69,6 +86,11 @@ pub fn forget_all(
 ) -> storage::Result<()> {
     let (topic, group, partition) = place;
     end_attempts(batch, at, place, reason)?;
+    links::review(
+        batch,
+        &keys::topics::cursor(topic, group, partition),
+        reason,
+    )?;
     let before = forget_items(batch, place)?;
     if before.open == 0 {
         return Ok(());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use storage::{Batch, Read};
+use types::children::ChildState;
 use types::command::{Ack, Nack, Release, Undeliverable};
 use types::history::DeliveryOutcome::{Done, Failed, Released};
 use types::ids::{LeaseTimeMs, Offset};
@@ -19,16 +20,22 @@ use crate::groups::lease_id::LeaseId;
 use crate::groups::record::Cursor;
 use crate::limits::NACK_STEPS_MAX_BYTES;
 
-/// Marks the selected offsets of a lease as done.
+/// Marks the selected offsets of a lease as done. With a `result`, there must be only one.
 pub fn ack(
     batch: &mut Batch,
     at: ApplyContext,
     (place, options): (Place<'_>, &GroupOptions),
     lease: &Lease,
     selection: &Selection<'_>,
+    result: Option<&str>,
 ) -> Result<Cursor, CommandFailure> {
     let mut index = Index::open(batch, at, place, options)?;
-    for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
+    let held = held_by(&index, lease, selection)?.into_iter().flatten();
+    if result.is_some() && held.clone().nth(1).is_some() {
+        return Err(invalid("a RESULT is for one message; name it with OFFSETS"));
+    }
+    for offset in held {
+        index.end_child(offset, ChildState::Done, result.unwrap_or_default())?;
         index.end_attempt(offset, Done, "")?;
         index.remove(offset, LetGo::Done)?;
     }

@@ -8,9 +8,10 @@ use types::command::TendGroup;
 use types::history::DeliveryOutcome::Expired;
 use types::ids::{LeaseTimeMs, Offset};
 
-use super::index::{Index, LetGo};
+use super::index::{Index, LetGo, RETAINED};
 use super::records::Status;
-use super::{due, options, repair};
+use super::{due, options, repair, shares};
+use crate::groups::children::{links, losses};
 use crate::groups::steps::kept;
 use crate::groups::{demand, history};
 use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
@@ -18,15 +19,17 @@ use crate::{ApplyContext, Tail, fetch};
 
 const EXPIRED: &str = "the lease expired";
 
-/// Tends a partition, and trims the group's history. Does nothing if the group has no options or no
-/// such partition.
+/// Tells parents about a partition's lost children. If the group has options and this partition,
+/// also tends that, and trims the group's history.
 pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage::Result<()> {
     let place = (command.topic_id, command.group.as_str(), command.partition);
     repair::repair(batch, at, place.0, place.1)?;
+    losses::review_next(batch, at, place)?;
     let cursor = keys::topics::cursor(place.0, place.1, place.2);
     if batch.get(&cursor)?.is_some()
         && let Some(options) = repair::indexed_options(batch, place.0, place.1)?
     {
+        shares::follow_cap(batch, (place.0, place.1), &options)?;
         let mut index = Index::open(batch, at, place, &options)?;
         index.tend(TEND_MAX)?;
         index.finish()?;
@@ -37,7 +40,7 @@ pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage
 
 /// Returns the commands for all partitions that have to be tended at the lease time `now`.
 pub fn untended(read: &dyn Read, now: LeaseTimeMs) -> storage::Result<Vec<TendGroup>> {
-    let mut commands = Vec::new();
+    let mut commands = losses::unreviewed(read)?;
     for (topic_id, group, _) in options::all(read, None)? {
         // A number of partitions of 0 asks for all positions that exist.
         let positions = demand::positions(read, topic_id, 0, &group, None)?;
@@ -156,6 +159,10 @@ impl Index<'_> {
     /// Moves the end of the index past the messages that retention removed before they were in it.
     pub fn skip_removed(&mut self, tail: Tail) -> storage::Result<()> {
         kept::forget(self.batch, self.place, &mut self.cursor, 0..tail.earliest)?;
+        if self.cursor.next < tail.earliest {
+            let cursor = keys::topics::cursor(self.place.0, self.place.1, self.place.2);
+            links::review(self.batch, &cursor, RETAINED)?;
+        }
         self.count_missed(tail.earliest.saturating_sub(self.cursor.next));
         self.cursor.next = self.cursor.next.max(tail.earliest);
         if self.cursor.open == 0 {

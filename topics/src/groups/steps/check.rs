@@ -1,5 +1,7 @@
 //! The rules of steps and of cancelled messages ([`crate::check`]).
 
+use std::collections::BTreeSet;
+
 use storage::check::{Fields, under};
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Result, ensure};
@@ -9,6 +11,7 @@ use types::steps::Step;
 use super::stored::{self, Head};
 use crate::check::state::State;
 use crate::fetch;
+use crate::groups::children::{check as children, links};
 use crate::groups::queue::check::{cursor_at, item_at};
 use crate::groups::queue::records::Place;
 use crate::groups::record::{self, Cursor};
@@ -31,7 +34,9 @@ pub(crate) fn step(state: &State<'_>, key: &[u8], value: &[u8]) -> Result<()> {
         state.has(&head_key)?,
         "the steps of offset {offset} have no head"
     );
-    Ok(())
+    children::step(state, &step, |link| {
+        (link.parent.place(), link.parent.offset) == (place, offset)
+    })
 }
 
 /// The group knows that the message has records, and the head counts them.
@@ -48,11 +53,17 @@ fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Res
         author: head.author.clone(),
         next_number: head.next_number,
         awaited: head.awaited.clone(),
+        joins: head.joins.clone(),
         is_cancelled: head.is_cancelled && is_kept,
         ..Head::default()
     };
+    let mut running = BTreeSet::new();
     for step in stored::all(state.read, place, offset)? {
         found.count(&step);
+        running.extend(links::running(&step).map(|_| step.number));
+    }
+    for join in &mut found.joins {
+        join.running.retain(|number| running.contains(number));
     }
     // Retention may have removed the message.
     if let Some(fetched) = fetch::fetch_one(state.read, (place.0, place.1), place.2, offset)? {

@@ -47,25 +47,35 @@ fn run_step(
     at: ApplyContext,
     command: &StoreStep,
 ) -> Result<CommandResult, CommandFailure> {
-    let name = &command.name;
-    check_name("step", name)?;
     check_size("result of a step", &command.result, STEP_RESULT_MAX_BYTES)?;
-    let (held, mut stored) = open(batch, at, &command.message)?;
-    if stored.step(batch, name)?.is_some() {
+    let (held, mut stored, mut step) = begin_step(batch, at, &command.message, &command.name)?;
+    step.result.clone_from(&command.result);
+    stored.add(&step);
+    finish(batch, at, &held, stored, &[step])?;
+    Ok(CommandResult::Done)
+}
+
+/// Same as [`open`], but also returns a new step without a result.
+pub fn begin_step<'a>(
+    read: &dyn Read,
+    at: ApplyContext,
+    message: &'a LeasedMessage,
+    name: &str,
+) -> Result<(Held<'a>, Stored, Step), CommandFailure> {
+    check_name("step", name)?;
+    let (held, stored) = open(read, at, message)?;
+    if stored.step(read, name)?.is_some() {
         let message = format!("the message already has a step \"{name}\"; use its stored result");
         let error = SqlState::UniqueViolation.error(ErrorCode::Conflict, message);
         return Err(error.into());
     }
     let step = Step {
-        name: name.clone(),
-        result: command.result.clone(),
+        name: name.to_owned(),
         at: at.wall_time,
         number: stored.head.next_number,
         ..Step::default()
     };
-    stored.add(&step);
-    finish(batch, at, &held, stored, &[step])?;
-    Ok(CommandResult::Done)
+    Ok((held, stored, step))
 }
 
 /// Opens the records of a message whose lease is live.
@@ -84,7 +94,7 @@ pub(super) fn open<'a>(
 }
 
 /// Stores the records, and adds these steps or waits to the history.
-pub(super) fn finish(
+pub fn finish(
     batch: &mut Batch,
     at: ApplyContext,
     held: &Held<'_>,

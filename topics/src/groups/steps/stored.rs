@@ -40,9 +40,23 @@ pub struct Head {
     /// most one, and leave it when the wait has ended.
     #[prost(string, repeated, tag = "5")]
     pub awaited: Vec<String>,
-    /// True if the message was cancelled before a reset. It ends when its group reaches it again.
+    /// True if the message is cancelled, but not in the index. It ends when that reaches it.
     #[prost(bool, tag = "6")]
     pub is_cancelled: bool,
+    /// The waits for children at which the message has last stopped.
+    #[prost(message, repeated, tag = "7")]
+    pub joins: Vec<Join>,
+    /// Size of the results and errors of its children, in bytes.
+    #[prost(uint64, tag = "8")]
+    pub outcome_bytes: u64,
+}
+
+/// A wait for children. With it, an outcome wakes its parent without a read of the other children.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Join {
+    /// The [`Step::number`] of each of its children that has no outcome.
+    #[prost(uint64, repeated, tag = "1")]
+    pub running: Vec<u64>,
 }
 
 /// The number and the size of some records.
@@ -68,14 +82,16 @@ impl Head {
         self.next_number = self.next_number.max(step.number + 1);
         let tally = self.tally(step);
         tally.count += 1;
-        tally.bytes += step.result.len() as u64;
+        tally.bytes += counted_bytes(step);
+        self.outcome_bytes += outcome_bytes(step);
     }
 
     /// Stops counting a record.
     fn uncount(&mut self, step: &Step) {
         let tally = self.tally(step);
         tally.count = tally.count.saturating_sub(1);
-        tally.bytes = tally.bytes.saturating_sub(step.result.len() as u64);
+        tally.bytes = tally.bytes.saturating_sub(counted_bytes(step));
+        self.outcome_bytes = self.outcome_bytes.saturating_sub(outcome_bytes(step));
     }
 
     fn tally(&mut self, step: &Step) -> &mut Tally {
@@ -84,6 +100,15 @@ impl Head {
             false => &mut self.steps,
         }
     }
+}
+
+fn counted_bytes(step: &Step) -> u64 {
+    (step.result.len() + step.children.iter().map(String::len).sum::<usize>()) as u64
+}
+
+/// Returns the size of the result or the error of a step's child.
+pub fn outcome_bytes(step: &Step) -> u64 {
+    step.child.as_ref().map_or(0, |of| of.text.len() as u64)
 }
 
 /// The records of a message, open for changes. Nothing is written before [`Stored::finish`].
@@ -217,7 +242,7 @@ pub fn without_sender(step: Step) -> Option<Step> {
 pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<()> {
     let key = head_key(place, offset);
     let head: Head = record::required(batch, &key)?;
-    if head.steps.bytes >= RANGE_FROM_BYTES {
+    if head.steps.bytes + head.outcome_bytes >= RANGE_FROM_BYTES {
         batch.delete_range(KeyRange::prefix(&key));
         return Ok(());
     }
@@ -312,16 +337,19 @@ mod tests {
             signals: Tally::default(),
             next_number: 4,
             awaited: vec!["s".to_owned()],
+            ..Head::default()
         };
         let frozen = b"\x0a\x01u\x12\x04\x08\x01\x10\x02\x1a\x00\x20\x04\x2a\x01s";
         assert_eq!(head.encode_to_vec(), frozen);
         let cancelled = Head {
             is_cancelled: true,
+            joins: vec![Join { running: vec![7] }],
+            outcome_bytes: 8,
             ..head
         };
         assert_eq!(
             cancelled.encode_to_vec(),
-            [&frozen[..], b"\x30\x01"].concat()
+            [&frozen[..], b"\x30\x01\x3a\x03\x0a\x01\x07\x40\x08"].concat()
         );
     }
 }

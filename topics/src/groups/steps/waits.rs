@@ -13,17 +13,18 @@ use types::steps::{Step, StepState};
 use super::commands::{check_name, finish, open};
 use super::stored::Stored;
 use crate::ApplyContext;
+use crate::groups::children::joins::Joined;
 use crate::groups::failure::{CommandFailure, into_result, invalid};
 use crate::limits::STEPS_MAX;
 
 /// Returns the record of the command's wait that ends first. A wait gets the oldest unused signal
-/// of its name that has arrived by the deadline, or else times out at the deadline. Until one ends,
-/// the result is the first wait, and the lease lets the message go. A cancelled message gets no
-/// result, so that its worker does not act on one, and ends.
+/// of its name or the outcomes of its children, if these arrive by the deadline, and else times
+/// out. Until one ends, the result is the first wait, and the lease lets the message go. A
+/// cancelled message gets no result, so that its worker does not act on one, and ends.
 ///
 /// # Refusals
 /// Those of [`super::commands::store_step`], except `CONFLICT`. `INVALID_INPUT` for an invalid
-/// timeout, for a repeated name, and for a wait that no signal could reach.
+/// timeout, for a repeated name, for an unknown child, and for a wait that no signal could reach.
 pub fn wait(
     batch: &mut Batch,
     at: ApplyContext,
@@ -55,14 +56,16 @@ fn run(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step, Comm
             None => begin(at, wait, stored.head.take_number()),
         });
     }
-    let end = first_end(batch, at.lease_time, &stored, &waits)?.filter(|_| !held.is_cancelled);
+    let joined = Joined::read(batch, &stored, &waits)?;
+    let end = first_end(batch, at.lease_time, (&stored, &joined), &waits)?;
+    let end = end.filter(|_| !held.is_cancelled);
     let place = end.as_ref().map_or(0, |end| end.place);
     let step = &mut waits[place];
     if step.number < first_new {
         stored.remove(step);
     }
     if let Some(end) = end {
-        conclude(at, &mut stored, step, end.signal);
+        conclude(at, &mut stored, step, end.cause, &joined);
     }
     let step = step.clone();
     for wait in &waits {
@@ -74,6 +77,10 @@ fn run(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step, Comm
     if is_waiting(&step) || Feature::KeptSteps.is_in(at.apply_version) {
         let signals = waits.iter().map(|wait| wait.signal.clone());
         stored.head.awaited = signals.filter(|signal| !signal.is_empty()).collect();
+        stored.head.joins = waits
+            .iter()
+            .filter_map(|of| joined.unfinished(of))
+            .collect();
     }
     let deadline = waits.iter().map(|wait| wait.lease_time).min();
     if let Some(deadline) = deadline.filter(|_| is_waiting(&step)) {
@@ -98,6 +105,7 @@ fn begin(at: ApplyContext, wait: Awaited, number: u64) -> Step {
         number,
         lease_time: at.lease_time.saturating_add(timeout_ms),
         signal: wait.signal.unwrap_or_default(),
+        children: wait.children,
         ..Step::default()
     }
 }
@@ -106,16 +114,21 @@ fn begin(at: ApplyContext, wait: Awaited, number: u64) -> Step {
 struct End {
     /// The position of the wait in its command.
     place: usize,
-    /// None for a timeout.
-    signal: Option<Step>,
+    cause: Cause,
 }
 
-/// Returns the earliest end up to `now`. At the same time, signals come first in their order, and
-/// then the order of the waits decides.
+enum Cause {
+    Signal(Step),
+    Children,
+    Timeout,
+}
+
+/// Returns the earliest end up to `now`. At the same time, signals come first in their order, then
+/// children, and then the order of the waits decides.
 fn first_end(
     read: &dyn Read,
     now: LeaseTimeMs,
-    stored: &Stored,
+    (stored, joined): (&Stored, &Joined),
     waits: &[Step],
 ) -> storage::Result<Option<End>> {
     let mut signals = BTreeMap::new();
@@ -129,28 +142,35 @@ fn first_end(
     }
     let ends = waits.iter().enumerate().filter_map(|(place, wait)| {
         let (signal, deadline) = (signals.get(&wait.signal), wait.lease_time);
-        match signal.filter(|signal| signal.lease_time <= deadline) {
-            Some(signal) => Some(((signal.lease_time, signal.number, place), Some(signal))),
-            None => (deadline <= now).then_some(((deadline, u64::MAX, place), None)),
-        }
+        let (at, rank, cause) = match (signal, joined.end(wait)) {
+            (Some(of), _) if of.lease_time <= deadline => {
+                (of.lease_time, of.number, Cause::Signal(of.clone()))
+            }
+            (_, Some(at)) if at <= deadline => (at, u64::MAX - 1, Cause::Children),
+            _ if deadline <= now => (deadline, u64::MAX, Cause::Timeout),
+            _ => return None,
+        };
+        Some(((at, rank, place), End { place, cause }))
     });
-    let first = ends.min_by_key(|(order, _)| *order);
-    Ok(first.map(|((_, _, place), signal)| End {
-        place,
-        signal: signal.cloned(),
-    }))
+    Ok(ends.min_by_key(|(order, _)| *order).map(|(_, end)| end))
 }
 
-/// Gives a wait its signal, or else its timeout.
-fn conclude(at: ApplyContext, stored: &mut Stored, wait: &mut Step, signal: Option<Step>) {
-    if let Some(signal) = signal {
-        stored.remove(&signal);
-        wait.set_state(StepState::Signalled);
-        (wait.result, wait.sender, wait.at) = (signal.result, signal.sender, signal.at);
-    } else {
-        wait.set_state(StepState::TimedOut);
-        wait.at = at.wall_time;
+/// Gives a wait its state and its result.
+fn conclude(at: ApplyContext, stored: &mut Stored, wait: &mut Step, cause: Cause, joined: &Joined) {
+    wait.at = at.wall_time;
+    match cause {
+        Cause::Signal(signal) => {
+            stored.remove(&signal);
+            wait.set_state(StepState::Signalled);
+            (wait.result, wait.sender, wait.at) = (signal.result, signal.sender, signal.at);
+        }
+        Cause::Children => {
+            wait.set_state(StepState::Joined);
+            wait.result = joined.result(wait);
+        }
+        Cause::Timeout => wait.set_state(StepState::TimedOut),
     }
+    wait.children.clear();
     if Feature::SeveralWaits.is_in(at.apply_version) {
         wait.number = stored.head.take_number();
     }
@@ -165,13 +185,25 @@ fn check(waits: &[Awaited]) -> Result<(), CommandFailure> {
     }
     waits.iter().try_for_each(|wait| {
         check_name("wait", &wait.name)?;
+        let children: BTreeSet<_> = wait.children.iter().take(STEPS_MAX).collect();
+        if children.len() < wait.children.len() {
+            return Err(invalid(format!(
+                "a wait takes at most {STEPS_MAX} children, and each only once"
+            )));
+        }
+        children
+            .iter()
+            .try_for_each(|name| check_name("child", name))?;
         match (&wait.signal, wait.timeout_ms) {
             (_, Some(ms)) if ms > WAIT_MAX_MS => Err(invalid(format!(
                 "timeout_ms must be at most {WAIT_MAX_MS}, not {ms}"
             ))),
-            (Some(signal), _) => check_name("signal", signal),
-            (None, Some(_)) => Ok(()),
-            (None, None) => Err(invalid("a wait needs a signal, a timeout_ms or both")),
+            (Some(signal), _) if children.is_empty() => check_name("signal", signal),
+            (Some(_), _) => Err(invalid("a wait takes a signal or children, but not both")),
+            (None, None) if children.is_empty() => {
+                Err(invalid("a wait needs a signal, a timeout_ms or both"))
+            }
+            (None, _) => Ok(()),
         }
     })
 }

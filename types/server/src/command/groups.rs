@@ -107,6 +107,9 @@ pub struct Ack {
     /// already acknowledged, or if another consumer holds it.
     #[prost(bool, tag = "8")]
     pub strict: bool,
+    /// The result of one leased message, as JSON. Only that of a child is stored.
+    #[prost(string, optional, tag = "9")]
+    pub result: Option<String>,
 }
 
 /// Returns leased messages for another delivery.

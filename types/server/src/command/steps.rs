@@ -35,6 +35,29 @@ pub struct StoreStep {
     pub result: String,
 }
 
+/// Stores a step that appends a child of its message. It has the refusals of [`StoreStep`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Spawn {
+    /// The parent.
+    #[prost(message, required, tag = "1")]
+    pub message: LeasedMessage,
+    /// Name of the step.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The child's topic.
+    #[prost(uint32, tag = "3")]
+    pub topic_id: TopicId,
+    /// Number of partitions of that topic.
+    #[prost(uint32, tag = "4")]
+    pub partitions: u32,
+    /// The group whose outcome counts.
+    #[prost(string, tag = "5")]
+    pub group: String,
+    /// The child's payload, as JSON.
+    #[prost(string, tag = "6")]
+    pub payload: String,
+}
+
 /// Returns the result of a wait. If it has none yet, the lease lets the message go until it has.
 /// The first command with a name fixes the signal and the deadline.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -54,6 +77,9 @@ pub struct Wait {
     /// Further waits. Only the one that ends first gets its result.
     #[prost(message, repeated, tag = "5")]
     pub others: Vec<Awaited>,
+    /// Names of the steps whose children end the wait.
+    #[prost(string, repeated, tag = "6")]
+    pub children: Vec<String>,
 }
 
 impl Wait {
@@ -63,6 +89,7 @@ impl Wait {
             name: self.name.clone(),
             signal: self.signal.clone(),
             timeout_ms: self.timeout_ms,
+            children: self.children.clone(),
         };
         [first].into_iter().chain(self.others.clone()).collect()
     }
@@ -80,6 +107,9 @@ pub struct Awaited {
     /// See [`Wait::timeout_ms`].
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: Option<u64>,
+    /// See [`Wait::children`].
+    #[prost(string, repeated, tag = "6")]
+    pub children: Vec<String>,
 }
 
 /// Sends a signal to the oldest unfinished message of a key, or cancels all messages of the key. It
@@ -123,7 +153,7 @@ pub struct Signal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, CommandKind};
+    use crate::command::{Ack, Command, CommandKind};
 
     fn bytes(kind: CommandKind) -> Vec<u8> {
         assert_eq!(kind.apply_version(), 12);
@@ -131,6 +161,34 @@ mod tests {
         let bytes = command.encode_to_vec();
         assert_eq!(Command::decode(&bytes[..]).unwrap(), command);
         bytes
+    }
+
+    #[test]
+    fn the_bytes_of_the_commands_of_children_are_frozen() {
+        let bytes = |kind: CommandKind| {
+            assert_eq!(kind.apply_version(), 13);
+            Command::from(kind).encode_to_vec()
+        };
+        let spawn = CommandKind::Spawn(Spawn {
+            message: LeasedMessage::default(),
+            name: "n".to_owned(),
+            topic_id: 3,
+            partitions: 4,
+            group: "g".to_owned(),
+            payload: "1".to_owned(),
+        });
+        let frozen = b"\xfa\x01\x0f\x0a\x00\x12\x01n\x18\x03\x20\x04\x2a\x01g\x32\x011";
+        assert_eq!(bytes(spawn), frozen);
+        let join = CommandKind::Wait(Wait {
+            children: vec!["n".to_owned()],
+            ..Wait::default()
+        });
+        assert_eq!(bytes(join), b"\xe2\x01\x05\x0a\x00\x32\x01n");
+        let ack = CommandKind::Ack(Ack {
+            result: Some("1".to_owned()),
+            ..Ack::default()
+        });
+        assert_eq!(bytes(ack), b"\x1a\x03\x4a\x011");
     }
 
     #[test]
@@ -156,6 +214,7 @@ mod tests {
             signal: Some("s".to_owned()),
             timeout_ms: Some(0),
             others: Vec::new(),
+            children: Vec::new(),
         };
         let several = CommandKind::Wait(Wait {
             others: wait.all(),

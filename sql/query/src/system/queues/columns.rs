@@ -1,4 +1,4 @@
-//! The columns of `system.deliveries` and `system.pending_messages`.
+//! The columns of `system.deliveries`, `system.parents` and `system.pending_messages`.
 
 use types::value::DataType;
 
@@ -34,6 +34,19 @@ pub const DELIVERIES: Columns = &[
     ("dead_letter_partition", DataType::Int),
     ("dead_letter_offset", DataType::BigInt),
     ("redriven_at", DataType::DateTime),
+];
+
+pub const PARENTS: Columns = &[
+    TOPIC,
+    GROUP,
+    ("delivery_id", DataType::BigInt),
+    USER,
+    PARTITION,
+    OFFSET,
+    ("parent_topic", DataType::Text),
+    ("parent_group", DataType::Text),
+    ("parent_partition", DataType::Int),
+    ("parent_offset", DataType::BigInt),
 ];
 
 pub const PENDING_MESSAGES: Columns = &[

@@ -1,4 +1,5 @@
-//! `system.deliveries`: a row for each attempt in the history of a group.
+//! `system.deliveries`: a row for each attempt in the history of a group. `system.parents` has a
+//! row for each of them that is at a child.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,7 @@ use types::history::{Delivery, StepTime};
 use types::ids::WallTimeUs;
 use types::value::Value;
 
-use super::columns::{DELIVERIES, STEPS};
+use super::columns::{DELIVERIES, PARENTS, STEPS};
 use super::filters::Wanted;
 use super::scan::{BATCH_RECORDS_MAX, Queue, QueueRows, Source};
 use crate::limits::RANGES_MAX;
@@ -19,15 +20,15 @@ use crate::system::rows::{Columns, int, optional_number, optional_text, text_or_
 
 /// The deliveries that are young enough at the time `now`. Apply may not have removed older ones.
 #[derive(Clone)]
-pub struct Deliveries {
+pub struct Deliveries<const SHOWS_PARENTS: bool> {
     pub now: WallTimeUs,
 }
 
-impl QueueRows for Deliveries {
+impl<const SHOWS_PARENTS: bool> QueueRows for Deliveries<SHOWS_PARENTS> {
     /// Records, or entries of an index.
     type Part = KeyRange;
 
-    const COLUMNS: Columns = DELIVERIES;
+    const COLUMNS: Columns = if SHOWS_PARENTS { PARENTS } else { DELIVERIES };
     const COSTLY: &'static [&'static str] = &[STEPS.0];
 
     fn parts(&self, queue: &Queue, wanted: &Wanted) -> VecDeque<KeyRange> {
@@ -73,7 +74,10 @@ impl QueueRows for Deliveries {
             work::step(1)?;
             let (number, delivery) = history::delivery(read, &keys, pair)?;
             if delivery.recorded_at() >= since {
-                rows.push(row(source, queue, number, delivery)?);
+                match SHOWS_PARENTS {
+                    true => rows.extend(parent_row(queue, number, delivery)),
+                    false => rows.push(row(source, queue, number, delivery)?),
+                }
             }
         }
         Ok(None)
@@ -118,10 +122,30 @@ fn row(source: &Source, queue: &Queue, number: u64, delivery: Delivery) -> Resul
     ])
 }
 
+fn parent_row(queue: &Queue, number: u64, delivery: Delivery) -> Option<Vec<Value>> {
+    let parent = delivery.parent?;
+    Some(vec![
+        Value::Text(queue.topic.qualified_name()),
+        Value::Text(queue.group.clone()),
+        optional_number(Some(number)),
+        text_or_null(delivery.user),
+        int(delivery.partition),
+        optional_number(Some(delivery.offset)),
+        Value::Text(parent.topic),
+        Value::Text(parent.group),
+        int(parent.partition),
+        optional_number(Some(parent.offset)),
+    ])
+}
+
 fn steps(steps: &[StepTime]) -> Value {
     let shown = steps.iter().map(|step| {
         let (state, at) = (step.state().as_str(), timestamp_text(step.at));
-        serde_json::json!({"name": step.name, "state": state, "at": at})
+        let mut shown = serde_json::json!({"name": step.name, "state": state, "at": at});
+        if let Some(child) = &step.child {
+            shown["child"] = child.json().parse().unwrap_or_default();
+        }
+        shown
     });
     Value::Json(shown.collect::<serde_json::Value>().to_string())
 }

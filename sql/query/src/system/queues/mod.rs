@@ -38,7 +38,11 @@ pub fn table(
     table_columns(name, session).map_err(|error| boxed(error.into()))?;
     Ok(match name {
         "deliveries" => {
-            let rows = Deliveries { now: session.now };
+            let rows = Deliveries::<false> { now: session.now };
+            Some(QueueScan::provider(rows, snapshot, catalog))
+        }
+        "parents" => {
+            let rows = Deliveries::<true> { now: session.now };
             Some(QueueScan::provider(rows, snapshot, catalog))
         }
         "pending_messages" => {

@@ -101,6 +101,7 @@ fn consuming() {
             topic: name("demo.e"),
             group: given("g".to_owned()),
             partition: given(1),
+            result: None,
             what: AckTarget::Upto(given(9))
         })
     );
@@ -110,6 +111,7 @@ fn consuming() {
             topic: name("demo.e"),
             group: given("g".to_owned()),
             partition: given(0),
+            result: None,
             what: AckTarget::Lease {
                 id: given("l".to_owned()),
                 offsets: vec![given(1), given(2)]

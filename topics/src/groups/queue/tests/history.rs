@@ -65,15 +65,17 @@ impl Queue {
         self.ack(of(&grant)).unwrap();
     }
 
-    /// Changes the options as ALTER CONSUMER GROUP does.
-    fn alter(&mut self, options: &GroupOptions) {
-        self.arrange(options);
+    /// Changes the options as ALTER CONSUMER GROUP does if the index can stay.
+    pub fn alter(&mut self, options: &GroupOptions) {
         let command = TendGroup {
             topic_id: TOPIC,
             group: GROUP.to_owned(),
             partition: 0,
         };
-        self.run(|batch, at| groups::tend(batch, at, &command));
+        self.run(|batch, at| {
+            super::put_options(batch, at, options);
+            groups::tend(batch, at, &command)
+        });
     }
 }
 

@@ -1,11 +1,13 @@
 //! Tests queues with examples, and with random commands against a model.
 
+mod children;
 mod examples;
 mod history;
 mod machine;
 mod model;
 mod repairs;
 mod safety;
+mod shares;
 mod signals;
 mod steps;
 
@@ -35,6 +37,7 @@ struct Queue {
     world: World,
     now: LeaseTimeMs,
     partitions: u32,
+    dead_partitions: u32,
 }
 
 impl Queue {
@@ -43,6 +46,7 @@ impl Queue {
         Queue {
             world: World::new(),
             now: 1,
+            dead_partitions: DEAD.partitions,
             partitions,
         }
     }
@@ -60,9 +64,12 @@ impl Queue {
             partitions: self.partitions,
             starts_at_end: false,
         };
+        let mut options = options.clone();
+        if let Some(dead) = &mut options.dead_letter {
+            dead.partitions = self.dead_partitions;
+        }
         let arranged = self.world.apply(self.now, |batch, at| {
-            let stored = [&at.version.to_bytes()[..], &options.encode_to_vec()].concat();
-            batch.put(keys::queues::options(TOPIC, GROUP), stored);
+            put_options(batch, at, &options);
             groups::arrange(batch, at, &command)
         });
         arranged.unwrap();
@@ -184,6 +191,11 @@ impl Queue {
         let all = KeyRange::prefix(&keys::topics::topic_prefix(kind, topic));
         self.world.snapshot().scan(&all, Direction::Forward).count()
     }
+}
+
+fn put_options(batch: &mut storage::Batch, at: crate::ApplyContext, options: &GroupOptions) {
+    let stored = [&at.version.to_bytes()[..], &options.encode_to_vec()].concat();
+    batch.put(keys::queues::options(TOPIC, GROUP), stored);
 }
 
 /// Returns the granted offsets with their deliveries.

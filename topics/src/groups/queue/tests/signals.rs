@@ -54,7 +54,7 @@ impl Queue {
     }
 
     /// Appends a message with the key `a`.
-    fn write(&mut self, user: &str, writer: &str, body: &[u8]) {
+    pub fn write(&mut self, user: &str, writer: &str, body: &[u8]) {
         let event = RowEvent {
             table_id: NO_TABLE,
             user: user.to_owned(),
@@ -328,7 +328,7 @@ fn a_purge_erases_the_signals_that_a_user_has_sent_to_others() {
 }
 
 /// Runs the command with this number. Many are refused, which changes nothing.
-fn run_any(queue: &mut Queue, grants: &mut Vec<Grant>, (command, choice): (u8, u8)) {
+pub fn run_any(queue: &mut Queue, grants: &mut Vec<Grant>, (command, choice): (u8, u8)) {
     let (small, name) = (u64::from(choice % 4), ["a", "b"][usize::from(choice % 2)]);
     let newest = grants.iter().rev().nth(usize::from(choice / 4)).cloned();
     let _refused = match (command, &newest) {
@@ -361,7 +361,7 @@ fn run_any(queue: &mut Queue, grants: &mut Vec<Grant>, (command, choice): (u8, u
         (29, _) => queue.run(|batch, at| groups::restore(batch, at, TOPIC, GROUP)),
         _ => {}
     }
-    queue.world.assert_sound(1);
+    queue.world.assert_sound(queue.partitions);
 }
 
 proptest! {

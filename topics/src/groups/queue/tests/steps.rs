@@ -88,6 +88,7 @@ impl Queue {
             signal: signal.map(str::to_owned),
             timeout_ms,
             others: Vec::new(),
+            children: Vec::new(),
         };
         match self.checked(|batch, at| groups::wait(batch, at, &command))? {
             CommandResult::Step(step) => Ok(step),
@@ -147,7 +148,7 @@ impl Queue {
     pub fn clear_topic(&mut self) {
         let command = ClearTopic {
             topic_id: TOPIC,
-            partitions: 1,
+            partitions: self.partitions,
         };
         self.run(|batch, at| retention::clear(batch, at, &command));
     }
@@ -159,6 +160,7 @@ impl Queue {
             let (key, _) = pair.unwrap();
             self.run(|batch, at| match kind {
                 Kind::Step => purge::step(batch, at, user, &key),
+                Kind::Child => purge::child(batch, at, user, &key),
                 Kind::DeadLetter => purge::dead_letter(batch, user, &key),
                 Kind::Delivery => purge::delivery(batch, user, &key),
                 Kind::Redriven => purge::redriven(batch, at, user, &key),

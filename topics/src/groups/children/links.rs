@@ -1,0 +1,161 @@
+//! The records of the children that have no outcome yet.
+
+use prost::Message;
+use storage::check::{Fields, under};
+use storage::keys::children as keys;
+use storage::{Batch, Direction, KeyRange, Read, Result};
+use types::children::{ChildState, JobPlace};
+use types::history::DeadLetterPlace;
+use types::ids::Offset;
+use types::steps::Step;
+
+use crate::groups::queue::records::Place;
+use crate::groups::record;
+
+/// Leads from a child to the step that gets its outcome.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Link {
+    /// The child.
+    #[prost(message, required, tag = "1")]
+    pub child: JobPlace,
+    /// Its parent, which may have ended.
+    #[prost(message, required, tag = "2")]
+    pub parent: JobPlace,
+    /// The name of the parent's step.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// The ancestor whose family lists the child.
+    #[prost(message, required, tag = "4")]
+    pub root: JobPlace,
+    /// The user to whom all these jobs belong, or empty.
+    #[prost(string, tag = "5")]
+    pub author: String,
+    /// The last dead letter that has taken the parent's steps.
+    #[prost(message, optional, tag = "6")]
+    pub letter: Option<DeadLetterPlace>,
+}
+
+/// The progress of the search for the children that a group's partition has lost.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Review {
+    /// The first offset that was not examined.
+    #[prost(uint64, tag = "1")]
+    pub next: Offset,
+    /// The error that their parents get.
+    #[prost(string, tag = "2")]
+    pub reason: String,
+}
+
+/// A child's last state, with its result or its error.
+pub type Outcome = (ChildState, String);
+
+impl Link {
+    /// Returns the link of a child, unless it has an outcome.
+    pub fn load(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Option<Link>> {
+        record::load(read, &keys::link(place, offset))
+    }
+
+    /// Returns the keys of the link, of its family, and of its member in that.
+    pub fn keys(&self) -> [Vec<u8>; 3] {
+        let (place, offset) = (self.child.place(), self.child.offset);
+        let family = keys::family(self.root.place(), self.root.offset);
+        let member = keys::member(&family, place, offset);
+        [keys::link(place, offset), family, member]
+    }
+
+    /// Returns the number of members in the child's family.
+    pub fn family_size(&self, read: &dyn Read) -> Result<u64> {
+        let family = keys::family(self.root.place(), self.root.offset);
+        Ok(record::load(read, &family)?.unwrap_or(0))
+    }
+
+    /// Stores a new link.
+    pub fn add(&self, batch: &mut Batch) -> Result<()> {
+        let ([link, family, member], size) = (self.keys(), self.family_size(batch)?);
+        record::store(batch, link, self);
+        record::store(batch, family, &(size + 1));
+        batch.put(member, Vec::new());
+        Ok(())
+    }
+
+    /// Removes a stored link.
+    pub fn remove(&self, batch: &mut Batch) -> Result<()> {
+        let [link, family, member] = self.keys();
+        match self.family_size(batch)? {
+            0 | 1 => batch.delete(family),
+            size => record::store(batch, family, &(size - 1)),
+        }
+        batch.delete(link);
+        batch.delete(member);
+        Ok(())
+    }
+}
+
+/// Returns the child of a step, unless it has an outcome.
+pub fn running(step: &Step) -> Option<&JobPlace> {
+    let child = step.child.as_ref()?;
+    (child.job.as_ref()).filter(|_| child.state() == ChildState::Running)
+}
+
+/// Returns the unfinished descendants of a job that is no child, in the order of their places.
+pub fn descendants(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Vec<Link>> {
+    let (family, mut links) = (keys::family(place, offset), Vec::new());
+    if read.get(&family)?.is_some() {
+        for pair in under(read, &family).skip(1) {
+            let link = [&keys::prefix(keys::LINK)[..], &pair?.0[family.len()..]].concat();
+            links.push(record::required(read, &link)?);
+        }
+    }
+    Ok(links)
+}
+
+/// Tells the unfinished children of these steps that a dead letter has taken the steps.
+pub fn follow_letter(batch: &mut Batch, steps: &[Step], letter: DeadLetterPlace) -> Result<()> {
+    for child in steps.iter().filter_map(running) {
+        let key = keys::link(child.place(), child.offset);
+        let mut link: Link = record::required(batch, &key)?;
+        link.letter = Some(letter);
+        record::store(batch, key, &link);
+    }
+    Ok(())
+}
+
+/// Starts a review in each partition that has unfinished children. Every removal of messages from
+/// a queue that does not visit their items must call this. `prefix` is a prefix of any kind that
+/// names a topic, a group or a group's partition.
+pub fn review(batch: &mut Batch, prefix: &[u8], reason: &str) -> Result<()> {
+    let links = [&keys::prefix(keys::LINK)[..], Fields::of(prefix).rest()].concat();
+    let mut range = KeyRange::prefix(&links);
+    loop {
+        let first = batch.scan(&range, Direction::Forward).next().transpose()?;
+        let Some((key, stored)) = first else {
+            return Ok(());
+        };
+        let child = record::decode::<Link>(&key, &stored)?.child;
+        let (next, reason) = (child.offset, reason.to_owned());
+        record::store(batch, keys::review(child.place()), &Review { next, reason });
+        range.start = keys::link(child.place(), Offset::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_link_are_frozen() {
+        let link = Link {
+            name: "n".to_owned(),
+            author: "u".to_owned(),
+            letter: Some(DeadLetterPlace::default()),
+            ..Link::default()
+        };
+        let frozen = b"\x0a\x00\x12\x00\x1a\x01n\x22\x00\x2a\x01u\x32\x00";
+        assert_eq!(link.encode_to_vec(), frozen);
+        let (next, reason) = (1, "r".to_owned());
+        assert_eq!(
+            Review { next, reason }.encode_to_vec(),
+            b"\x08\x01\x12\x01r"
+        );
+    }
+}

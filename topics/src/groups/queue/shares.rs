@@ -1,0 +1,163 @@
+//! Keeps each user within `max_in_flight_per_user` (`docs/adr/0080-shares.md`).
+//!
+//! A user's load is the number of their leased messages in the whole group. While it is at the cap,
+//! the user's shares are out of the turns in all partitions, so no claim reads them.
+
+use std::collections::BTreeMap;
+
+use storage::check::under;
+use storage::keys::queues::{Part, loads_prefix, numbered};
+use storage::keys::{self, Kind};
+use storage::{Batch, Read, Result};
+use types::ids::TopicId;
+use types::queue::GroupOptions;
+
+use super::lists::Records;
+use super::records::{List, Place, Share};
+use crate::groups::record::{self, Cursor, Group};
+
+/// The share of the messages without a user. It has no load.
+pub const NOBODY: u64 = 0;
+
+/// The loads of a group's users, with the changes that are not in the batch yet.
+pub struct Loads<'a> {
+    group: (TopicId, &'a str),
+    cap: u64,
+    changed: BTreeMap<u64, u64>,
+}
+
+impl<'a> Loads<'a> {
+    pub fn new((topic, group, _): Place<'a>, options: &GroupOptions) -> Loads<'a> {
+        Loads {
+            group: (topic, group),
+            cap: options.max_in_flight_per_user.unwrap_or(u64::MAX),
+            changed: BTreeMap::new(),
+        }
+    }
+
+    fn key(&self, user: u64) -> Vec<u8> {
+        numbered(&loads_prefix(self.group.0, self.group.1), user)
+    }
+
+    fn get(&self, read: &dyn Read, user: u64) -> Result<u64> {
+        match self.changed.get(&user) {
+            Some(load) => Ok(*load),
+            None => Ok(record::load(read, &self.key(user))?.unwrap_or(0)),
+        }
+    }
+
+    /// Returns true if a user may get another message.
+    pub fn has_room(&self, read: &dyn Read, user: u64) -> Result<bool> {
+        Ok(self.get(read, user)? < self.cap)
+    }
+
+    /// Changes a user's load.
+    pub fn add(&mut self, read: &dyn Read, user: u64, change: i64) -> Result<()> {
+        if user != NOBODY {
+            let load = self.get(read, user)?.saturating_add_signed(change);
+            self.changed.insert(user, load);
+        }
+        Ok(())
+    }
+
+    /// Stores the changes, and corrects the turns of the users who have reached or left the cap.
+    /// All cursors and shares of the group must be in the batch.
+    pub fn store(&mut self, batch: &mut Batch) -> Result<()> {
+        let mut crossed = Vec::new();
+        for (user, load) in std::mem::take(&mut self.changed) {
+            if self.has_room(batch, user)? != (load < self.cap) {
+                crossed.push((user, load < self.cap));
+            }
+            match load {
+                0 => batch.delete(self.key(user)),
+                _ => record::store(batch, self.key(user), &load),
+            }
+        }
+        seat_everywhere(batch, self.group, &crossed)
+    }
+}
+
+/// Returns the stored loads of a group, by user.
+pub fn all_loads(read: &dyn Read, topic: TopicId, group: &str) -> Result<BTreeMap<u64, u64>> {
+    let load = |(key, stored): storage::Pair| -> Result<(u64, u64)> {
+        let user = key.last_chunk().map_or(0, |of| u64::from_be_bytes(*of));
+        Ok((user, record::decode(&key, &stored)?))
+    };
+    let pairs = under(read, &loads_prefix(topic, group));
+    pairs.map(|pair| load(pair?)).collect()
+}
+
+/// Corrects the turns of the users who have leases, if the cap has changed.
+pub fn follow_cap(
+    batch: &mut Batch,
+    (topic, group): (TopicId, &str),
+    options: &GroupOptions,
+) -> Result<()> {
+    let (key, user_cap) = (
+        keys::topics::group(topic, group),
+        options.max_in_flight_per_user,
+    );
+    let Some(before) = record::load::<Group>(batch, &key)?.filter(|of| of.user_cap != user_cap)
+    else {
+        return Ok(());
+    };
+    record::store(batch, key, &Group { user_cap, ..before });
+    let loads = all_loads(batch, topic, group)?.into_iter();
+    let users = loads.map(|(user, load)| (user, user_cap.is_none_or(|cap| load < cap)));
+    seat_everywhere(batch, (topic, group), &users.collect::<Vec<_>>())
+}
+
+/// Calls [`seat`] for these users in all partitions of a group.
+fn seat_everywhere(
+    batch: &mut Batch,
+    (topic, group): (TopicId, &str),
+    users: &[(u64, bool)],
+) -> Result<()> {
+    if users.is_empty() {
+        return Ok(());
+    }
+    let cursors = keys::topics::group_prefix(Kind::Cursor, topic, group);
+    for (key, stored) in under(batch, &cursors).collect::<Result<Vec<_>>>()? {
+        let mut cursor: Cursor = record::decode(&key, &stored)?;
+        let may_have_shares = cursor
+            .queue
+            .filter(|of| cursor.open > of.leased + of.delayed);
+        let Some(mut summary) = may_have_shares else {
+            continue;
+        };
+        let partition = key.last_chunk().map_or(0, |of| u32::from_be_bytes(*of));
+        let mut shares = Records::new((topic, group, partition), Part::Share);
+        for user in users {
+            seat(batch, &mut shares, &mut summary.turns, *user)?;
+        }
+        shares.store(batch);
+        if cursor.queue.replace(summary) != Some(summary) {
+            record::store(batch, key, &cursor);
+        }
+    }
+    Ok(())
+}
+
+/// Keeps a user's share in the turns only if the user has room. Removes a share without lanes.
+pub fn seat(
+    read: &dyn Read,
+    shares: &mut Records<Share>,
+    turns: &mut List,
+    (user, has_room): (u64, bool),
+) -> Result<()> {
+    let Some(share) = shares.get(read, user)? else {
+        return Ok(());
+    };
+    let has_turn = has_room && share.lanes.first.is_some();
+    if has_turn != share.has_turn {
+        match has_turn {
+            true => shares.push(read, (turns, |share| &mut share.in_turns), user)?,
+            false => shares.unlink(read, (turns, |share| &mut share.in_turns), user)?,
+        }
+        shares.change(read, user)?.has_turn = has_turn;
+    }
+    if share.lanes.first.is_none() {
+        shares.set(user, None);
+    }
+    Ok(())
+}

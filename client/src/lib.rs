@@ -53,7 +53,8 @@ pub use released::{ErrorCode, SqlState};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
 pub use worker::{
-    Failure, Job, JobState, JobStatus, JobWrite, Signal, TokenWriter, WaitError, Worker,
+    Child, ChildFailed, ChildOutcome, ChildState, Failure, Job, JobState, JobStatus, JobWrite,
+    Parent, Signal, TokenWriter, WaitError, WakeHandler, WakeOptions, WakeResponse, Worker,
     WorkerOptions,
 };
 

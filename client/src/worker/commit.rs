@@ -44,8 +44,8 @@ struct Statements<'a> {
     statements: &'a [SqlStatement],
 }
 
-/// Commits the writes with `own`, which is an ACK or a STEP. With `wants_next`, a commit that fits
-/// into one request also leases the next message, if one is ready.
+/// Commits the writes with `own`, which is an ACK, a STEP or a SPAWN. With `wants_next`, a commit
+/// that fits into one request also leases the next message, if one is ready.
 pub async fn commit(
     lease: &Lease,
     own: SqlStatement,

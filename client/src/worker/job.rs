@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::children::{Child, Parent};
 use super::failure::Failure;
 use super::lease::{Lease, Writes, may_pass};
-use super::steps::{Signal, StepWrites, Steps, WaitError};
+use super::steps::{RESULT_MAX_BYTES, Signal, StepWrites, Steps, WaitError};
 use super::tokens::{Streams, TokenWriter};
 use super::write::{JobWrite, Write, Writer, qualified, statement};
 use crate::files::FileInMemory;
@@ -47,6 +48,8 @@ pub struct Job {
     pub dead_letter: Option<DeadLetter>,
     /// The W3C `traceparent` of the write that has created the message, if it had one.
     pub traceparent: Option<String>,
+    /// The job that has [spawned](Job::spawn) this one, if it is a child.
+    pub parent: Option<Parent>,
     lease: Arc<Lease>,
     streams: Arc<Streams>,
     steps: Arc<Steps>,
@@ -62,6 +65,8 @@ impl Job {
         let mut row: Value = serde_json::from_str(message.payload.get())
             .map_err(|error| format!("the payload of the message cannot be read: {error}"))?;
         let table = row["_table"].as_str().map(str::to_owned);
+        // The payload of a child is no row, whatever fields it has.
+        let table = table.filter(|_| message.parent.is_none());
         if let (Some(table), Some(cells)) = (&table, row.as_object_mut()) {
             cells.remove("_table");
             let is_diff = cells.remove("_deleted").is_none() && cells.contains_key("after");
@@ -84,6 +89,7 @@ impl Job {
             attempt: message.deliveries,
             dead_letter: message.dead_letter.clone(),
             traceparent: message.traceparent.clone(),
+            parent: message.parent.clone(),
             lease,
             streams,
             steps,
@@ -282,6 +288,80 @@ impl Job {
     /// Sleeps are numbered like [steps](Job::step), so a `select!` over two needs `biased;`.
     pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
         self.steps.sleep(time).await
+    }
+
+    /// Appends a child job for a group of a topic, whose handler gets `payload` as its row. This is
+    /// a [step](Job::step), so later runs return the same child. The child has the user and the
+    /// trace of this job, and no key. A cancel of this job cancels it too.
+    ///
+    /// ```no_run
+    /// async fn plan(job: client::Job) -> Result<(), client::Failure> {
+    ///     let mut children = Vec::new();
+    ///     for topic in ["prices", "reviews"] {
+    ///         children.push(job.spawn("research", "desk.tasks", "researcher", topic).await?);
+    ///     }
+    ///     let notes: Vec<String> = job.join(&children, None).await?;
+    ///     job.write("INSERT INTO desk.reports (body) VALUES ($1)", vec![notes.concat().into()]);
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of a step, also if one of the two groups was not made by CREATE CONSUMER GROUP. If the
+    /// handler returns the error of an exceeded limit, or of a payload that is not JSON, the
+    /// message is rejected.
+    pub async fn spawn(
+        &self,
+        name: &str,
+        topic: &str,
+        group: &str,
+        payload: impl Serialize,
+    ) -> Result<Child, Failure> {
+        self.steps.spawn(name, topic, group, payload).await
+    }
+
+    /// Returns the [results](Job::set_result) of these children in their order. It waits like
+    /// [`Job::sleep`], so it holds no worker, and joins are numbered like sleeps.
+    ///
+    /// # Errors
+    /// [`WaitError::ChildFailed`] as soon as a child has ended without success, and
+    /// [`WaitError::TimedOut`]. The unfinished children go on, and can be joined again.
+    pub async fn join<T: DeserializeOwned>(
+        &self,
+        children: &[Child],
+        timeout: Option<Duration>,
+    ) -> Result<Vec<T>, WaitError> {
+        self.steps.join(children, timeout).await
+    }
+
+    /// Sets the result that the parent gets if the handler succeeds. The default is null. In a job
+    /// without a [parent](Job::parent), the call does nothing.
+    ///
+    /// # Errors
+    /// [`Failure::Reject`] if the result is not JSON or exceeds 1 MiB. It also fails after the end
+    /// of the handler, and inside a step, which a later run would skip.
+    pub fn set_result(&self, result: impl Serialize) -> Result<(), Failure> {
+        if self.lease.message.parent.is_none() {
+            return Ok(());
+        }
+        if StepWrites::current(&self.lease).is_some() {
+            return Err("`set_result` is inside a step; move it out".into());
+        }
+        let json = serde_json::to_string(&result).map_err(|error| {
+            Failure::Reject(format!("the result of the job is not JSON: {error}"))
+        })?;
+        if json.len() > RESULT_MAX_BYTES {
+            return Err(Failure::Reject(format!(
+                "the result of the job has {} bytes, and the limit is {RESULT_MAX_BYTES}; write it \
+                 to a table instead",
+                json.len()
+            )));
+        }
+        match *lock(&self.lease.writes) {
+            Writes::Open(_) => *lock(&self.lease.result) = Some(json),
+            _ => return Err("the handler has already ended".into()),
+        }
+        Ok(())
     }
 
     /// Returns when the message is [cancelled](crate::Client::cancel). The handler then has up to

@@ -20,6 +20,7 @@ use serde_json::value::RawValue;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::children::Parent;
 use super::failure::Failure;
 use super::write::{Write, literal, qualified, statement};
 use crate::claims::Claims;
@@ -52,7 +53,7 @@ type IntegerColumns = HashMap<String, (Instant, Vec<String>)>;
 pub struct Group {
     pub client: Client,
     pub topic: String,
-    name: String,
+    pub name: String,
     pub lease_seconds: u64,
     pub integer_columns: Mutex<IntegerColumns>,
     pub claims: Claims,
@@ -73,6 +74,7 @@ pub struct Message {
     pub deliveries: u32,
     pub dead_letter: Option<DeadLetter>,
     pub traceparent: Option<String>,
+    pub parent: Option<Parent>,
     /// The position of its columns in the `schemas` of the response.
     schema: Option<usize>,
     /// The columns that its row had when it was written. Older nodes do not send them.
@@ -157,13 +159,17 @@ impl Group {
             group: Arc::clone(self),
             id: delivery.lease_id?,
             message,
+            received_at: Instant::now(),
             writes: Mutex::new(Writes::Open(Vec::new())),
+            result: Mutex::default(),
             transaction: Mutex::default(),
             transaction_turn: tokio::sync::Mutex::new(()),
             is_cancelled: watch::Sender::new(false),
+            has_new_step: AtomicBool::new(false),
             may_wait: AtomicBool::new(false),
             token_rows: AtomicU32::new(0),
             incurable: Mutex::default(),
+            rejections: Mutex::default(),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             lost: Notify::new(),
@@ -197,19 +203,26 @@ pub struct Lease {
     pub group: Arc<Group>,
     pub id: String,
     pub message: Message,
+    pub received_at: Instant,
     pub writes: Mutex<Writes>,
+    /// The result of a child, as JSON text.
+    pub result: Mutex<Option<String>>,
     /// The id of the open transaction in which the writes are being sent.
     pub transaction: Mutex<Option<String>>,
     /// Concurrent commits take turns to have an open transaction.
     pub transaction_turn: tokio::sync::Mutex<()>,
     /// True if the worker knows that the message is cancelled.
     pub is_cancelled: watch::Sender<bool>,
+    /// True if this run of the handler has committed a step.
+    pub has_new_step: AtomicBool,
     /// True if a WAIT may have ended the lease, which is no failure.
     pub may_wait: AtomicBool,
     /// The next `n` in ordinary tables, whose key need not include the question.
     pub token_rows: AtomicU32,
     /// The texts of the errors that each attempt would get again.
     incurable: Mutex<HashSet<String>>,
+    /// The texts of the errors that reject the message in every group.
+    rejections: Mutex<HashSet<String>>,
     /// The number of successful extensions.
     extensions: AtomicU32,
     /// True if the lease is no longer extended.
@@ -290,6 +303,11 @@ impl Lease {
         }
     }
 
+    /// Notes that the message is rejected if an error with this text ends the handler.
+    pub fn note_rejection(&self, text: String) {
+        lock(&self.rejections).insert(text);
+    }
+
     /// Ends the handler, and commits none of its writes.
     pub fn lose(&self) {
         self.discard_writes();
@@ -339,6 +357,9 @@ impl Lease {
                 body.count_attempt = Some(false);
             }
             Failure::Reject(text) => (body.error, body.reject) = (shortened(text), Some(true)),
+            Failure::Error(text) if contains_any(&text, &self.rejections) => {
+                (body.error, body.reject) = (shortened(text), Some(true));
+            }
             Failure::Error(text) => {
                 let seconds = 2_u64.saturating_pow(self.message.deliveries.saturating_sub(1));
                 let delay_ms = seconds.min(BACKOFF_MAX_SECONDS) * 1_000;
@@ -347,7 +368,7 @@ impl Lease {
                 let is_set = |name: &str| options[name].as_u64().is_some_and(|value| value > 0);
                 // Any other group keeps the message until the code is repaired.
                 let gives_up = is_set("max_deliveries") || options["dead_letter"].is_string();
-                if gives_up && lock(&self.incurable).iter().any(|part| text.contains(part)) {
+                if gives_up && contains_any(&text, &self.incurable) {
                     body.reject = Some(true);
                 } else if !is_set("backoff_ms") && !is_set("max_deliveries") {
                     body.request.delay_ms = Some(delay_ms);
@@ -402,6 +423,14 @@ impl Lease {
         sixth.clamp(Duration::from_secs(1), Duration::from_secs(10))
     }
 
+    /// Returns the statement that acknowledges the message, with the result of a child.
+    pub fn ack(&self) -> SqlStatement {
+        match lock(&self.result).as_deref() {
+            Some(result) => self.own_with("ACK", " RESULT $2", vec![result.into()]),
+            None => self.own("ACK"),
+        }
+    }
+
     /// Returns the statement with this verb about the lease.
     pub fn own(&self, verb: &str) -> SqlStatement {
         self.own_with(verb, "", Vec::new())
@@ -451,6 +480,10 @@ impl Lease {
         failures.own += u32::from(is_extended || self.is_over.load(Ordering::Relaxed));
         failures.own >= OWN_FAILURES_MAX
     }
+}
+
+fn contains_any(text: &str, parts: &Mutex<HashSet<String>>) -> bool {
+    lock(parts).iter().any(|part| text.contains(part))
 }
 
 /// Returns true if the same request may succeed later.

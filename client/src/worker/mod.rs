@@ -2,6 +2,7 @@
 
 mod answer;
 mod cancels;
+mod children;
 mod commit;
 mod failure;
 mod job;
@@ -10,9 +11,11 @@ mod places;
 mod results;
 mod sender;
 mod signals;
+mod signature;
 mod status;
 mod steps;
 mod tokens;
+mod wake;
 mod write;
 
 use std::future::pending;
@@ -23,13 +26,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+pub use self::children::{Child, ChildFailed, ChildOutcome, ChildState, Parent};
 pub use self::failure::Failure;
 pub use self::job::Job;
 use self::lease::Group;
-use self::places::{Phase, Places};
+use self::places::{Mode, Phase, Places};
 pub use self::status::{JobState, JobStatus};
 pub use self::steps::{Signal, WaitError};
 pub use self::tokens::TokenWriter;
+pub use self::wake::{WakeHandler, WakeOptions, WakeResponse};
 pub use self::write::JobWrite;
 use crate::{Client, Error};
 
@@ -58,6 +63,16 @@ impl Default for WorkerOptions {
             grace: Duration::from_secs(25),
             timeout_seconds: None,
         }
+    }
+}
+
+impl WorkerOptions {
+    fn check(&self) -> Result<(), Error> {
+        if self.concurrency == 0 || self.timeout_seconds == Some(0) {
+            let message = "the concurrency and the timeout of a worker must be at least 1";
+            return Err(Error::Configuration(message.into()));
+        }
+        Ok(())
     }
 }
 
@@ -113,7 +128,7 @@ impl Worker {
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let (stop, hurry) = (signals(1)?, signals(2)?);
-        self.work(handler, false, stop, hurry).await
+        self.work(handler, Mode::UntilStopped, stop, hurry).await
     }
 
     /// Calls `handler` for each message until `stop` completes, and then lets the handlers finish.
@@ -127,7 +142,8 @@ impl Worker {
         H: Fn(Job) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.work(handler, false, stop, pending()).await
+        self.work(handler, Mode::UntilStopped, stop, pending())
+            .await
     }
 
     /// Calls `handler` for each message until none is ready and no handler runs. That includes the
@@ -140,14 +156,15 @@ impl Worker {
         H: Fn(Job) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.work(handler, true, pending::<()>(), pending()).await
+        self.work(handler, Mode::UntilIdle, pending::<()>(), pending())
+            .await
     }
 
     /// Works until `stop` completes. `hurry` ends the grace time.
     async fn work<H, F>(
         &self,
         handler: H,
-        until_idle: bool,
+        mode: Mode,
         stop: impl Future,
         hurry: impl Future<Output = ()>,
     ) -> Result<(), Error>
@@ -156,16 +173,13 @@ impl Worker {
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let options = &self.options;
-        if options.concurrency == 0 || options.timeout_seconds == Some(0) {
-            let message = "the concurrency and the timeout of a worker must be at least 1";
-            return Err(Error::Configuration(message.into()));
-        }
+        options.check()?;
         let group = Arc::clone(&self.group);
         let places = Places::new(
             group,
             handler,
             options.timeout_seconds,
-            until_idle,
+            mode,
             self.stops_between_steps,
         );
         let mut tasks = JoinSet::new();

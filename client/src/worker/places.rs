@@ -1,14 +1,14 @@
 //! The places of a running worker. Each takes one message after the other, and runs its handler.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use released::ErrorCode;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::cancels::Cancels;
 use super::commit::{commit, roll_back};
@@ -40,6 +40,16 @@ pub enum Phase {
     OutOfTime,
 }
 
+/// The way in which a worker runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    UntilStopped,
+    /// It also ends when no message is ready and no handler runs.
+    UntilIdle,
+    /// It runs until it is idle, and its handlers have at most this time.
+    WakeUp(Duration),
+}
+
 /// The state that the places share.
 pub struct Places<H> {
     group: Arc<Group>,
@@ -47,9 +57,11 @@ pub struct Places<H> {
     sender: TokenSender,
     cancels: Cancels,
     timeout_seconds: Option<u64>,
-    until_idle: bool,
+    mode: Mode,
     stops_between_steps: bool,
     polls: Semaphore,
+    /// The end of the first successful poll.
+    connected_at: OnceLock<Instant>,
     phase: watch::Sender<Phase>,
     /// Each place with a message holds a receiver.
     busy: watch::Sender<()>,
@@ -73,19 +85,21 @@ where
         group: Arc<Group>,
         handler: H,
         timeout_seconds: Option<u64>,
-        until_idle: bool,
+        mode: Mode,
         stops_between_steps: bool,
     ) -> Arc<Places<H>> {
+        let until_idle = mode != Mode::UntilStopped;
         Arc::new(Places {
             cancels: Cancels::start(Arc::clone(&group)),
             group,
             handler,
             sender: TokenSender::start(),
             timeout_seconds,
-            until_idle,
+            mode,
             stops_between_steps,
             // An empty poll shows that the worker is idle only if no other one can lease a message.
             polls: Semaphore::new(if until_idle { 1 } else { POLLS_MAX }),
+            connected_at: OnceLock::new(),
             phase: watch::Sender::new(Phase::Working),
             busy: watch::Sender::new(()),
         })
@@ -118,15 +132,25 @@ where
 
     /// Waits for a message. Returns none if the worker stops.
     async fn take(&self) -> Result<Option<(Lease, watch::Receiver<()>)>, Error> {
-        let seconds = if self.until_idle { 0 } else { POLL_SECONDS };
+        let until_idle = self.mode != Mode::UntilStopped;
+        let seconds = if until_idle { 0 } else { POLL_SECONDS };
         while let Ok(_turn) = self.polls.acquire().await {
             let was_idle = self.busy.is_closed();
-            match self.group.poll(seconds).await {
+            let polled = self.group.poll(seconds).await;
+            if polled.is_ok() {
+                self.connected_at.get_or_init(Instant::now);
+            }
+            match polled {
                 Ok(Some(lease)) => return Ok(Some((lease, self.busy.subscribe()))),
-                Ok(None) if !self.until_idle => {}
+                Ok(None) if !until_idle => {}
                 Ok(None) if was_idle => self.polls.close(),
                 // Ask again when the jobs have ended, or earlier: they may wait for other messages.
                 Ok(None) => drop(timeout(PAUSE, self.busy.closed()).await),
+                // The leader shows the failure of a wake-up, and sends another one.
+                Err(error) if was_idle && matches!(self.mode, Mode::WakeUp(_)) => {
+                    self.polls.close();
+                    return Err(error);
+                }
                 Err(error) if may_pass(&error) => {
                     let topic = &self.group.topic;
                     tracing::warn!(topic, %error, "cannot consume; trying again");
@@ -151,7 +175,7 @@ where
                     return None;
                 }
                 outcome = self.attempt(lease, &span) => outcome,
-                () = self.out_of_time() => Err(GIVE_BACK),
+                () = self.out_of_time() => Err(self.interruption(lease)),
                 () = &mut keep => {
                     if !lease.may_wait.load(Ordering::Relaxed) {
                         tracing::warn!(lease = lease.id, "lease lost; work cancelled");
@@ -187,7 +211,8 @@ where
             own_steps.run_handler(Box::pin((places.handler)(job))).await
         }));
         let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
-        let is_stopping = || self.stops_between_steps && !self.is_working();
+        let is_stopping =
+            || self.stops_between_steps && !self.is_working() && self.may_give_back(lease);
         let mut serve = pin!(span.scope().run(steps.serve(is_stopping)));
         let ended = tokio::select! {
             biased;
@@ -231,13 +256,13 @@ where
                     self.out_of_time().await;
                     sleep(LAST_COMMIT).await;
                 };
-                let ack = lease.own("ACK");
+                let ack = lease.ack();
                 tokio::select! {
                     committed = commit(lease, ack, writes, self.is_working()) => match committed {
                         Ok(next) => return next,
                         Err(error) => error.into(),
                     },
-                    () = too_late => GIVE_BACK,
+                    () = too_late => self.interruption(lease),
                 }
             }
         };
@@ -253,6 +278,25 @@ where
             tracing::warn!(lease = lease.id, %error, "nack failed; the lease will expire");
         }
         None
+    }
+
+    /// Returns false for a run in a wake-up that has made no progress. Each later wake-up could end
+    /// at the same point.
+    fn may_give_back(&self, lease: &Lease) -> bool {
+        !matches!(self.mode, Mode::WakeUp(_)) || lease.has_new_step.load(Ordering::Relaxed)
+    }
+
+    /// Returns the failure of a job that still runs when the worker is out of time.
+    fn interruption(&self, lease: &Lease) -> Failure {
+        // A job that has begun late may fit into the next wake-up.
+        let is_late = match (self.mode, self.connected_at.get()) {
+            (Mode::WakeUp(time), Some(at)) => lease.received_at.duration_since(*at) > time / 4,
+            _ => false,
+        };
+        match is_late || self.may_give_back(lease) {
+            true => GIVE_BACK,
+            false => "the wake-up ran out of time; raise its time, or use shorter steps".into(),
+        }
     }
 
     fn is_working(&self) -> bool {

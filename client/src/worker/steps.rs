@@ -10,25 +10,33 @@ mod polling;
 mod records;
 mod scheduler;
 
+use std::collections::HashSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde::Serialize;
+use released::ErrorCode;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::sync::watch;
 
 pub use self::calls::WaitError;
 use self::calls::{Calls, Handle, Reply, Stage, handler_ended};
+pub use self::records::RESULT_MAX_BYTES;
 use self::records::{Commit, Record, TIMED_OUT, WaitOptions};
 use self::scheduler::Scheduler;
+use super::children::{Child, ChildFailed, ChildOutcome};
 use super::failure::Failure;
 use super::lease::Lease;
 use super::write::Write;
 use crate::Error;
 use crate::lock::lock;
-use crate::trace::Scope;
+use crate::trace::{Scope, Span};
+
+/// The name of the wait of a join.
+const JOIN: &str = "join";
 
 tokio::task_local! {
     /// The writes of the step whose future is being polled.
@@ -43,6 +51,12 @@ pub struct Signal<T> {
     pub value: T,
     /// The user who has sent it.
     pub sender: String,
+}
+
+/// The outcome of a child that is done.
+#[derive(Deserialize)]
+struct Done {
+    result: Box<RawValue>,
 }
 
 /// The statements that commit with a step.
@@ -126,17 +140,12 @@ impl Steps {
         };
         let result = match result {
             Ok(result) => result,
-            Err(failure) => {
-                self.lease.fail_span(&span, &failure);
-                call.end_work(Stage::Failed);
-                // The steps that have ended earlier commit first. No reply changes the failure.
-                drop(self.reply(&call).await);
-                return Err(failure);
-            }
+            Err(failure) => return Err(self.fail_step(&call, &span, failure).await),
         };
         let writes = std::mem::take(&mut *lock(&step.writes));
         call.end_work(Stage::Succeeded(Commit {
-            result,
+            json: result,
+            child: None,
             writes,
             span,
         }));
@@ -153,6 +162,7 @@ impl Steps {
         let name = format!("wait:{signal}");
         let options = WaitOptions {
             signal: Some(signal.to_owned()),
+            children: None,
             timeout,
         };
         let call = self.call(&name, Some(options))?;
@@ -170,6 +180,78 @@ impl Steps {
     pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
         let call = self.call("sleep", Some(WaitOptions::of_sleep(time)))?;
         self.record(&call).await.map(drop)
+    }
+
+    /// See [`crate::Job::spawn`].
+    pub async fn spawn(
+        &self,
+        name: &str,
+        topic: &str,
+        group: &str,
+        payload: impl Serialize,
+    ) -> Result<Child, Failure> {
+        let call = self.call(name, None)?;
+        let name = call.name.clone();
+        if self.reply(&call).await?.is_some() {
+            return Ok(Child { name });
+        }
+        let span = self.scope.step(&name);
+        let json = match serde_json::to_string(&payload) {
+            Ok(json) => json,
+            Err(error) => {
+                let text = format!("the payload of `{name}` is not JSON: {error}");
+                return Err(self.fail_step(&call, &span, Failure::Reject(text)).await);
+            }
+        };
+        call.end_work(Stage::Succeeded(Commit {
+            json,
+            child: Some((topic.to_owned(), group.to_owned())),
+            writes: Vec::new(),
+            span,
+        }));
+        self.record(&call).await?;
+        Ok(Child { name })
+    }
+
+    /// See [`crate::Job::join`].
+    pub async fn join<T: DeserializeOwned>(
+        &self,
+        children: &[Child],
+        timeout: Option<Duration>,
+    ) -> Result<Vec<T>, WaitError> {
+        if children.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names: Vec<String> = children.iter().map(|child| child.name.clone()).collect();
+        let (mut distinct, mut seen) = (names.clone(), HashSet::new());
+        distinct.retain(|name| seen.insert(name.clone()));
+        let options = WaitOptions {
+            signal: None,
+            children: Some(distinct),
+            timeout,
+        };
+        let call = self.call(JOIN, Some(options))?;
+        let record = self.record(&call).await;
+        let results = record.and_then(|record| results_of(&names, &record));
+        results.inspect_err(|error| {
+            let is_final = match error {
+                WaitError::ChildFailed(_) => true,
+                WaitError::Failed(error) => error.code() == Some(ErrorCode::ValueTooLarge),
+                WaitError::TimedOut(_) | WaitError::Cancelled => false,
+            };
+            if is_final {
+                self.lease.note_rejection(error.to_string());
+            }
+        })
+    }
+
+    /// Returns the failure of a step's work when its turn has come.
+    async fn fail_step(&self, call: &Handle<'_>, span: &Span, failure: Failure) -> Failure {
+        self.lease.fail_span(span, &failure);
+        call.end_work(Stage::Failed);
+        // The steps that have ended earlier commit first. No reply changes the failure.
+        drop(self.reply(call).await);
+        failure
     }
 
     /// Registers a wait, or without options a step.
@@ -195,6 +277,33 @@ impl Steps {
         let record = self.reply(call).await?;
         Ok(record.expect("the reply to a wait or a commit has a record"))
     }
+}
+
+/// Reads the results of the children with these names from the record of their join.
+fn results_of<T: DeserializeOwned>(names: &[String], join: &Record) -> Result<Vec<T>, WaitError> {
+    if join.state == TIMED_OUT {
+        return Err(WaitError::TimedOut(JOIN.to_owned()));
+    }
+    let stored: Vec<ChildOutcome> = parse(&join.name, &join.result)?;
+    let position = |name: &String| stored.iter().position(|outcome| outcome.name == *name);
+    let positions: Vec<usize> = names.iter().filter_map(position).collect();
+    if positions.len() < names.len() || stored.iter().any(|child| !names.contains(&child.name)) {
+        return Err(WaitError::Failed(Error::Configuration(format!(
+            "`{}` had other children in an earlier run; join the same ones in each run",
+            join.name
+        ))));
+    }
+    let outcomes = positions.iter().map(|&at| stored[at].clone());
+    if let Some(failed) = ChildFailed::among(outcomes.collect()) {
+        return Err(WaitError::ChildFailed(failed));
+    }
+    // The results are read from the text again, because a `Value` rounds very large integers.
+    let done: Vec<Done> = parse(&join.name, &join.result)?;
+    let result = |at: usize| parse::<T>(&stored[at].name, done[at].result.get());
+    Ok(positions
+        .into_iter()
+        .map(result)
+        .collect::<Result<Vec<T>, Error>>()?)
 }
 
 /// Returns the result of a step as JSON.

@@ -5,7 +5,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { count, duration, time } from "../text";
 import { Long } from "../ui/table";
 import { letterOf, type Delivery, type History, type Pending } from "./history";
-import { messageLink } from "./load";
+import { messageLink, type Place } from "./load";
 import { Badge, meaning, named, tone, type State } from "./state";
 
 interface Event {
@@ -21,8 +21,19 @@ const STEP_STATES: Record<string, string> = {
   done: "step stored",
   waiting: "wait began",
   signalled: "signal sent",
+  joined: "join ended",
   timed_out: "time was up",
 };
+
+/** A link to the timeline of a parent or a child. */
+export function Relative(props: Place & { kind: "Parent" | "Child"; group: string }): VNode {
+  const { kind, topic_id, group, partition_id, offset } = props;
+  return (
+    <a class="text" href={messageLink(props)}>
+      {kind} {partition_id}:{offset} in {topic_id}, group {group}
+    </a>
+  );
+}
 
 function Steps({ steps, steps_omitted, leased_at }: Delivery): VNode | null {
   if (!steps?.length) return null;
@@ -31,7 +42,7 @@ function Steps({ steps, steps_omitted, leased_at }: Delivery): VNode | null {
   const ends = steps.map((step) => Math.max(Date.parse(step.at), began));
   return (
     <ol class="steps" aria-label="Steps">
-      {steps.map(({ name, state, at }, index) => (
+      {steps.map(({ name, state, at, child }, index) => (
         <li>
           <code class="text">{name}</code>{" "}
           <span class="quiet">
@@ -39,7 +50,8 @@ function Steps({ steps, steps_omitted, leased_at }: Delivery): VNode | null {
             {state === "done"
               ? `after ${duration(Date.parse(at) - Math.max(began, ...ends.slice(0, index)))}`
               : `at ${time(new Date(at))}`}
-          </span>
+          </span>{" "}
+          {child?.topic && <Relative kind="Child" {...child} topic_id={child.topic} />}
         </li>
       ))}
       {steps_omitted > 0 && <li class="quiet">and {count(steps_omitted)} more</li>}

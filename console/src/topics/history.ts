@@ -15,6 +15,14 @@ interface Row {
   key: string | null;
 }
 
+interface Step {
+  name: string;
+  state: string;
+  at: string;
+  /** The job that this step has spawned. */
+  child?: { topic: string; group: string; partition_id: number; offset: number } | null;
+}
+
 export interface Delivery extends Row {
   attempt: number | bigint | null;
   worker: string | null;
@@ -23,13 +31,20 @@ export interface Delivery extends Row {
   ended_at: Date | null;
   outcome: string | null;
   error: string | null;
-  steps: { name: string; state: string; at: string }[] | null;
+  steps: Step[] | null;
   steps_omitted: number | bigint;
   traceparent: string | null;
   dead_letter_topic: string | null;
   dead_letter_partition: number | null;
   dead_letter_offset: bigint | null;
   redriven_at: Date | null;
+}
+
+interface Parent extends Row {
+  parent_topic: string;
+  parent_group: string;
+  parent_partition: number;
+  parent_offset: bigint;
 }
 
 export interface Pending extends Row {
@@ -48,6 +63,7 @@ export interface Records {
   /** Oldest first. */
   deliveries: Delivery[];
   pending: Pending[];
+  parents: Parent[];
   positions: Position[];
   loadedAt: number;
 }
@@ -56,6 +72,7 @@ export interface Records {
 export interface History {
   deliveries: Delivery[];
   pending?: Pending;
+  parent?: Parent;
   /** True if the group is done with all messages up to this one. */
   isPassed: boolean;
 }
@@ -86,8 +103,9 @@ export async function loadRecords(
   const read = async <R>(sql: string): Promise<R[]> =>
     places.length === 0 ? [] : (await db.sql<R>(sql, [], { signal })).rows;
   const topics = [...new Set(places.map((place) => literal(place.topic_id)))].join();
-  const [pending, positions] = await Promise.all([
+  const [pending, parents, positions] = await Promise.all([
     read<Pending>(rowsAt("pending_messages", places)),
+    read<Parent>(rowsAt("parents", places)),
     read<Position>(`SELECT * FROM system.topic_offsets WHERE topic_id IN (${topics})`),
   ]);
   // This query comes last, so that a message which is no longer pending has its outcome.
@@ -96,7 +114,14 @@ export async function loadRecords(
         PARTITION BY topic_id, group_id, partition_id, "offset" ORDER BY delivery_id DESC) AS depth
       FROM (${rowsAt("deliveries", places)}) AS found) AS numbered
     WHERE depth <= ${depth} OR redriven_at IS NOT NULL ORDER BY delivery_id`);
-  return { ids: new Set(places.map(idOf)), deliveries, pending, positions, loadedAt: Date.now() };
+  return {
+    ids: new Set(places.map(idOf)),
+    deliveries,
+    pending,
+    parents,
+    positions,
+    loadedAt: Date.now(),
+  };
 }
 
 export function historyOf(records: Records, place: Place, group: string): History {
@@ -110,7 +135,12 @@ export function historyOf(records: Records, place: Place, group: string): Histor
       (row.last_acked_offset ?? -1) >= place.offset,
   );
   const deliveries = records.deliveries.filter(isOwn);
-  return { deliveries, pending: records.pending.find(isOwn), isPassed };
+  return {
+    deliveries,
+    pending: records.pending.find(isOwn),
+    parent: records.parents.find(isOwn),
+    isPassed,
+  };
 }
 
 /** Returns the place of the dead letter that an attempt has left, unless its topic is dropped. */
@@ -119,6 +149,13 @@ export function letterOf(delivery: Delivery): Place | undefined {
   if (topic_id === null) return undefined;
   const [partition_id, offset] = [Number(dead_letter_partition), Number(dead_letter_offset)];
   return { topic_id, partition_id, offset };
+}
+
+/** Returns the job that has spawned a message, if the history has an attempt at that message. */
+export function parentOf({ parent: row }: History): (Place & { group: string }) | undefined {
+  if (!row) return undefined;
+  const [partition_id, offset] = [Number(row.parent_partition), Number(row.parent_offset)];
+  return { topic_id: row.parent_topic, group: row.parent_group, partition_id, offset };
 }
 
 /** Returns what a record knows about its message, for one that is no longer in its topic. */

@@ -8,9 +8,17 @@ import { count, duration, time } from "../text";
 import { Action } from "../ui/action";
 import { usePoll } from "../ui/poll";
 import { Empty, Progress } from "../ui/states";
-import { Events } from "./events";
+import { Events, Relative } from "./events";
 import type { TopicProps } from "./groups";
-import { historyOf, letterOf, loadRecords, remains, type History, type Records } from "./history";
+import {
+  historyOf,
+  letterOf,
+  loadRecords,
+  parentOf,
+  remains,
+  type History,
+  type Records,
+} from "./history";
 import { Origin, Redrive, redrive, UserLink } from "./list";
 import type { Group, Place } from "./load";
 import { author, decoded, indented, readOne, type Message } from "./read";
@@ -51,7 +59,7 @@ function Cancel({ session, topic, message, onChange }: Props): VNode {
         )}
         , in every group of this topic with <code>ordered_by_key</code>.
       </p>
-      <p>They are never delivered again. A running job has 10 s to finish.</p>
+      <p>They and their children are never delivered again. A running job has 10 s to finish.</p>
     </Action>
   );
 }
@@ -67,6 +75,7 @@ function InGroup(props: Props & { group: Group; history: History }): VNode {
   const { pending, deliveries } = history;
   const [last, end] = [deliveries.at(-1), endOf(history, records.loadedAt)];
   const letter = last && !last.redriven_at && !pending && letterOf(last);
+  const parent = parentOf(history);
   const isUnfinished = pending && pending.state !== "cancelled";
   return (
     <section aria-label={`Group ${group.name}`}>
@@ -86,9 +95,15 @@ function InGroup(props: Props & { group: Group; history: History }): VNode {
       </div>
       <p class="quiet">
         {meaning(stateOf(history))} {pending && group.isPaused && "The group is paused. "}
-        {isUnfinished && obstacle(group, message)}
+        {isUnfinished &&
+          (parent ? "A cancel of its unfinished parent ends it too." : obstacle(group, message))}
         {deliveries.length >= SHOWN_ATTEMPTS && ` These are its last ${SHOWN_ATTEMPTS} attempts.`}
       </p>
+      {parent && (
+        <p>
+          <Relative kind="Parent" {...parent} />
+        </p>
+      )}
       {!last && pending?.error && <p class="bad text">{pending.error}</p>}
       <Events
         group={group.name}

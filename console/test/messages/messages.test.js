@@ -255,6 +255,29 @@ test("a large backlog is searched only on request", async (t) => {
   await hasState(page, "k7", "queued");
 });
 
+test("timelines link a parent and its children both ways", async (t) => {
+  const { ns, root, alice } = await setUp();
+  await root.sql(`CREATE TOPIC tasks;
+    CREATE CONSUMER GROUP 'researcher' ON tasks WITH (max_deliveries = 1)`);
+  work(t, root, (job) => job.row.city, { topic: "tasks", group: "researcher" });
+  work(t, root, async (job) => {
+    const spawn = (city) => job.spawn("research", "tasks", "researcher", { city });
+    await job.join([await spawn("Lisbon"), await spawn("Porto")]);
+  });
+  await alice.sql(ASK, ["trip", "Compare two cities"]);
+  const page = await open(t, browser, URLS[0]);
+  await go(page, `${ns}.questions`);
+  await openMessage(page, "Compare two cities");
+  await shows(page, "join ended");
+  assert.equal(await page.getByRole("link", { name: /^(Child|Parent) / }).count(), 2);
+  await inspect(page, "timeline-parent");
+  await go(page, `Child 0:1 in ${ns}.tasks, group researcher`);
+  await shows(page, "Porto");
+  await inspect(page, "timeline-child");
+  await go(page, `Parent 0:0 in ${ns}.questions, group agent`);
+  await shows(page, "Compare two cities");
+});
+
 test("markup and quotes in a name, a key, a step and an error stay text", async (t) => {
   const { ns, root } = await setUp();
   const [user, text] = [`o'hara/"#%2F?<b>x</b>`, `${MARKUP}'); --/${"w".repeat(90)}`];

@@ -21,7 +21,7 @@ def work(request, root, ns):
 
     def in_threads(handler, **options):
         def blocking(job):
-            asyncio.run(handler(Awaited(job)))
+            return asyncio.run(handler(Awaited(job)))
 
         root.worker("questions", "agent", blocking, **options).run_until_idle()
 

@@ -6,6 +6,7 @@ import { after, describe, test } from "node:test";
 
 import { tool } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
+import { Reject } from "duetdb";
 import { chatAgent, DuetChatTransport, waitForApprovals } from "duetdb/ai";
 import { z } from "zod";
 
@@ -20,7 +21,7 @@ import {
   tables,
   todos,
 } from "./agents.js";
-import { ask, drain, group, proxy, setUp, until, work } from "./support.js";
+import { ask, drain, group, proxy, setUp, TASKS, until, work } from "./support.js";
 
 const { url, control, stop } = await startProvider();
 const model = modelAt(url);
@@ -103,6 +104,34 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       [0, 0, 2, 2],
     );
     assert.deepEqual(chat.lastMessage.parts[1].output, [{ n: "1" }]);
+  });
+
+  test("a_tool_has_its_own_steps_and_waits (and children)", async (t) => {
+    const research = anyInput(async ({ topics }, { context: { job } }) => {
+      const spawn = (topic) => job.spawn("research", "tasks", "agent", { topic });
+      return job.join(await Promise.all(topics.map(spawn)), { timeoutSeconds: 600 });
+    });
+    const { root, alice, chat, transport } = await start(t, { tools: { research } });
+    await root.sql(TASKS);
+    let endless;
+    function child(job) {
+      if (job.row.topic === "bad") throw new Reject("no sources");
+      if (job.row.topic === "endless") return ((endless = job), until(() => job.cancelled));
+      job.write(ADD, [job.parent.name]);
+      return job.row.topic.toUpperCase();
+    }
+    work(t, root, child, { topic: "tasks" });
+    const call = (...topics) => ["research", { topics }];
+    await chat.sendMessage({ text: script({ calls: [call("bad"), call("a", "b")] }, DONE) });
+    assert.deepEqual(outline(chat), ["output-error", "output-available", "Done"]);
+    assert.match(chat.lastMessage.parts[1].errorText, /no sources/);
+    assert.deepEqual(chat.lastMessage.parts[2].output, ["A", "B"]);
+    assert.deepEqual(await todos(alice), ["tool:call_0_1/research", "tool:call_0_1/research#2"]);
+    await assertEqualsReload(alice, chat);
+
+    const sending = chat.sendMessage({ text: script({ calls: [call("endless")] }, DONE) });
+    await until(() => endless);
+    await Promise.all([transport.stop("c"), sending, until(() => endless.cancelled)]);
   });
 
   test("a_slow_tool_does_not_fail_the_chat", async (t) => {

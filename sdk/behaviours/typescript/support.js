@@ -1,5 +1,6 @@
 // Helpers for the behaviours, beside those of the SDK's own tests.
 
+import { createHmac, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, request as send } from "node:http";
 import { pipeline } from "node:stream";
@@ -11,6 +12,9 @@ export * from "../../typescript/test/harness.js";
 
 export const ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $1)";
 export const REPLY = "INSERT INTO messages (chat_id, author, body) VALUES ('', 'agent', $1)";
+/** A topic for children. Its group has no order, no dead letters and no limit on attempts. */
+export const TASKS =
+  "CREATE TOPIC tasks; CREATE CONSUMER GROUP 'agent' ON tasks WITH (backoff_ms = 1)";
 
 export const ask = (db, ...bodies) => db.batch(bodies.map((body) => [ASK, [body]]));
 
@@ -47,6 +51,18 @@ export async function finish(root, ns, handler) {
 export async function tokenOf(db, user, password = PASSWORD) {
   const login = { body: { user, password }, anonymous: true };
   return (await db.request("/v1/api/auth/login", login)).access_token;
+}
+
+export const newSecret = () => `whsec_${randomBytes(32).toString("base64")}`;
+
+/** Returns the options of `fetch` for a wake-up. */
+export function signed(secret, topic, { group = "agent", ageSeconds = 0 } = {}) {
+  const body = JSON.stringify({ type: "duet.wake", data: { topic, group } });
+  const time = String(Math.round(Date.now() / 1000 - ageSeconds));
+  const hmac = createHmac("sha256", Buffer.from(secret.slice("whsec_".length), "base64"));
+  const signature = `v1,${hmac.update(`id.${time}.${body}`).digest("base64")}`;
+  const headers = { "webhook-id": "id", "webhook-timestamp": time, "webhook-signature": signature };
+  return { method: "POST", headers, body };
 }
 
 /** Subscribes until the test ends. `states` has every published state. */

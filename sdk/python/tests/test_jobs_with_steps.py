@@ -223,3 +223,59 @@ def test_a_node_that_knows_no_cancels_is_asked_once(alice, ns, caplog):
     alice.sql(ASK, ["a"])
     work_async(ns, answer, refuses)
     assert (answers(alice), len(polls), reports(caplog)) == (["done"], 1, [])
+
+
+def test_lost_responses_repeat_no_child(root, alice, ns, caplog):
+    lost = set()
+
+    async def lose_once(body, send):
+        response = await send()
+        if (b"SPAWN" in body or b" RESULT " in body) and body not in lost:
+            lost.add(body)
+            raise httpx.ReadError("lost")
+        return response
+
+    async def answer(job):
+        if job.parent:
+            job.write(REPLY, [job.payload])
+            return job.payload
+        children = await asyncio.gather(*(job.spawn("c", "questions", "agent", it) for it in "xy"))
+        results = await next(asyncio.as_completed([job.join(children), job.sleep(3600)]))
+        job.write(REPLY, ["".join(results)])
+
+    alice.sql(ASK, ["a"])
+    work_async(ns, answer, lose_once)
+    assert (answers(alice), len(lost), reports(caplog)) == (["x", "xy", "y"], 4, [])
+
+
+def test_a_spawn_and_a_join_refuse_wrong_arguments(root, alice):
+    def answer(job):
+        if job.parent:
+            return
+        spawn = partial(job.spawn, "c", "questions", "agent")
+        for error, text, call in [
+            (TypeError, "payload of the child 'c' is not JSON", lambda: spawn(object())),
+            (duetdb.Error, "limit", lambda: spawn("x" * 2**20)),
+            (TypeError, "group", lambda: job.spawn("c", "questions", None, 1)),
+            (duetdb.Error, "missing", lambda: job.spawn("c", "questions", "missing", 1)),
+            (RuntimeError, "inside a step", lambda: job.step("c", lambda: spawn(1))),
+            (TypeError, "job.spawn", lambda: job.join(["c"])),
+            (TypeError, "list", lambda: job.join(duetdb.Child("c"))),
+            (duetdb.Error, "unknown", lambda: job.join([duetdb.Child("unknown")])),
+            (TypeError, "timeout", lambda: job.join([], timeout="1")),
+        ]:
+            with pytest.raises(error, match=text):
+                call()
+        job.write(REPLY, [spawn(1).name])
+
+    alice.sql(ASK, ["a"])
+    work(root, answer)
+    assert answers(alice) == ["c"]
+
+
+def test_endless_recursion_fails_each_job_once(root, alice, ns):
+    options = "dead_letter = NULL, max_deliveries = NULL"
+    root.sql(f"ALTER CONSUMER GROUP 'agent' ON {ns}.questions WITH ({options})")
+    alice.sql(ASK, ["a"])
+    work(root, lambda job: job.join([job.spawn("deeper", "questions", "agent", None)]))
+    assert (group(root, ns)["lag"], group(root, ns)["dropped"]) == (0, 9)

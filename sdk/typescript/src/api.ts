@@ -37,6 +37,11 @@ export class Api {
     return new Api(this.transport, this.settings, { ...this.defaults, ...options }, this.payloads);
   }
 
+  /** Returns the same routes without shared timers or promises, which workerd ties to a request. */
+  fork(): Api {
+    return new Api(this.transport.fork(), this.settings, this.defaults, this.payloads);
+  }
+
   /** Returns the routes whose requests carry the span that is active now, if there is one. */
   traced(): Api {
     const traceparent = activeTraceparent();

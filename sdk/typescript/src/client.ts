@@ -28,6 +28,7 @@ import { qualified, statement, type Params, type Result } from "./sql.js";
 import { transact, type Transaction } from "./transaction.js";
 import { Transport } from "./transport.js";
 import { strictJson, type FileCell, type Row, type Vectors } from "./values.js";
+import { wakeHandler, type WakeHandler, type WakeOptions } from "./wake.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
 /** A client's settings. Credentials default to DUET_TOKEN, or DUET_USER and DUET_PASSWORD. */
@@ -241,6 +242,16 @@ export class Client {
     options: WorkerOptions = {},
   ): Worker<R> {
     return new Worker(this.#api, this.#api.name(topic), group, handler, options);
+  }
+
+  /** Returns the HTTP handler for a group's `wake_url`. Each wake-up runs the ready jobs. */
+  wakeHandler<R = Row>(
+    topic: string,
+    group: string,
+    handler: Handler<R>,
+    options: WakeOptions,
+  ): WakeHandler {
+    return wakeHandler(this.#api, this.#api.name(topic), group, handler, options);
   }
 
   /**

@@ -93,7 +93,7 @@ export class Unavailable extends DuetError {
   override name = "Unavailable";
 }
 
-/** The signal for which a job has waited has not arrived before the deadline. */
+/** The deadline of a wait for a signal, or for children, has passed. */
 export class WaitTimeout extends Error {
   override name = "WaitTimeout";
 }

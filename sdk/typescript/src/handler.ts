@@ -1,9 +1,12 @@
 // Calls the handler of a worker, and makes sure that its work has run.
 
+import { checkedSize } from "./children.js";
 import { Job } from "./job.js";
 import type { Lease } from "./lease.js";
 import { typeName } from "./options.js";
+import { resultJson } from "./results.js";
 import type { Sender } from "./sender.js";
+import { strictJson } from "./values.js";
 import { abortable, after } from "./waiting.js";
 import { Writes } from "./writes.js";
 
@@ -30,6 +33,17 @@ function checkResult(result: unknown, writes: Writes): void {
   }
 }
 
+/** Returns the JSON of a child's result, as a step would store it. */
+function childResult(lease: Lease, result: unknown): string {
+  const subject = "the result of the child";
+  try {
+    return resultJson(result, checkedSize(strictJson(result, subject), subject), 0);
+  } catch (error) {
+    lease.rejecting.add(error as Error);
+    throw error;
+  }
+}
+
 /** Returns the writes of a handler. After its timeout or `outOfTime`, it does not wait for it. */
 export async function handle<R>(
   lease: Lease,
@@ -42,7 +56,9 @@ export async function handle<R>(
   const job = await abortable(Job.decode<R>(lease, writes, sender), outOfTime);
   const run = async (): Promise<void> => {
     try {
-      checkResult(await lease.span.run(() => Job.run(job, handler)), writes);
+      const result = await lease.span.run(() => Job.run(job, handler));
+      if (job.parent) writes.result = childResult(lease, result);
+      else checkResult(result, writes);
     } finally {
       writes.isClosed = true;
     }

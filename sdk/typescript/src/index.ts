@@ -1,6 +1,7 @@
 // SQL, live rows and workers for the database Duet, in Node.js and browsers.
 
 export { currentAnswer, currentMessage, type TokenRow } from "./answers.js";
+export { ChildFailed, type Child, type ChildOutcome, type Parent } from "./children.js";
 export {
   Client,
   type ClientOptions,
@@ -40,4 +41,5 @@ export type { Params, Result } from "./sql.js";
 export type { Signal } from "./steps.js";
 export type { Transaction } from "./transaction.js";
 export { json, type FileCell, type Row } from "./values.js";
+export type { WakeHandler, WakeOptions } from "./wake.js";
 export type { RunOptions, Worker, WorkerOptions } from "./worker.js";

@@ -1,5 +1,6 @@
 // What a handler gets: one message, and the means to answer it.
 
+import { namesOf, type Child, type Parent } from "./children.js";
 import type { Demand } from "./demand.js";
 import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
@@ -12,6 +13,7 @@ import {
   FLAG,
   NUMBER,
   RECORD,
+  TEXT,
   USER,
 } from "./options.js";
 import type { ChatMessage } from "./parts.js";
@@ -79,6 +81,8 @@ export class Job<R = Row> {
   /** The payload as plain JSON. */
   readonly payload: unknown;
   readonly deadLetter: DeadLetter | undefined;
+  /** The job that has spawned this one, and gets the value that the handler returns. */
+  readonly parent: Parent | undefined;
   /** The W3C header `traceparent` of the request that created the message, if it had one. */
   readonly traceparent: string | undefined;
   /**
@@ -114,6 +118,10 @@ export class Job<R = Row> {
     this.attempt = message.deliveries;
     this.payload = message.payload;
     this.deadLetter = message.dead_letter;
+    if (message.parent) {
+      const { partition_id: partition, ...rest } = message.parent;
+      this.parent = { ...rest, partition };
+    }
     this.traceparent = message.traceparent ?? undefined;
     this.signal = lease.interrupted;
     this.#lease = lease;
@@ -135,7 +143,10 @@ export class Job<R = Row> {
     const { payload } = lease.message;
     const fields = (typeof payload === "object" && !Array.isArray(payload) && payload) || {};
     const { _table: table, _deleted: deleted, ...cells } = fields as Row;
-    if (typeof table !== "string") return new Job(fields as R, undefined, lease, writes, sender);
+    // The payload of a child is no row, even if its parent has passed its own payload on.
+    if (typeof table !== "string" || lease.message.parent) {
+      return new Job(fields as R, undefined, lease, writes, sender);
+    }
     const isDiff = deleted === undefined && "before" in cells && "after" in cells;
     const names = Object.keys(isDiff ? (cells.after ?? cells.before ?? {}) : cells);
     const columns = lease.columns
@@ -207,6 +218,37 @@ export class Job<R = Row> {
       checkNoOptions(none);
       if (!Number.isFinite(seconds)) throw new TypeError("the seconds must be a finite number");
       await this.#steps.sleep(seconds, demand);
+    });
+  }
+
+  /**
+   * Appends a message for a group once, as a step. This child has the job's user and trace,
+   * and no key. A cancel of the job also cancels it.
+   */
+  spawn(
+    name: string,
+    topic: string,
+    group: string,
+    payload: unknown,
+    ...none: never[]
+  ): Promise<Child> {
+    return this.#steps.watched(async () => {
+      checkNoOptions(none);
+      if (![name, topic, group].every(TEXT.test)) {
+        throw new TypeError("the name, the topic and the group of a child must be strings");
+      }
+      return await this.#steps.spawn(name, this.#lease.api.name(topic), group, payload);
+    });
+  }
+
+  /**
+   * Returns the results of children in this order, and waits for them as `waitFor` does. Throws
+   * `ChildFailed` as soon as one has ended without a result. The others go on.
+   */
+  join<T = unknown>(children: readonly Child[], options: WaitOptions = {}): Promise<T[]> {
+    return this.#steps.watched(async (demand) => {
+      const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
+      return (await this.#steps.join(namesOf(children), timeoutSeconds, demand)) as T[];
     });
   }
 

@@ -1,6 +1,7 @@
 // The requests that concern one leased message.
 
 import { once, type Api } from "./api.js";
+import { ChildFailed, type Parent } from "./children.js";
 import type { Claims } from "./claims.js";
 import { Cancelled, DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
 import { describe, isA } from "./failure.js";
@@ -10,7 +11,7 @@ import { WorkSpan } from "./spans.js";
 import { literal, qualified, statement, type Statement } from "./sql.js";
 import type { Column } from "./values.js";
 import { after, now, onAbort, pause } from "./waiting.js";
-import type { Writes } from "./writes.js";
+import { Writes } from "./writes.js";
 
 /** The origin and last error of a dead letter. */
 export interface DeadLetter {
@@ -38,6 +39,7 @@ export interface Message {
   writer?: string;
   traceparent?: string | null;
   dead_letter?: DeadLetter;
+  parent?: Omit<Parent, "partition"> & { partition_id: number };
 }
 
 export interface Delivery {
@@ -49,16 +51,26 @@ export interface Delivery {
 /** The record of a step or a wait. */
 export interface Step {
   name: string;
-  state: "done" | "signalled" | "timed_out" | "waiting";
+  state: "done" | "signalled" | "joined" | "timed_out" | "waiting";
   result: unknown;
   sender: string | null;
 }
 
-/** A wait for a signal, or without one a sleep. */
+/** A wait for a signal or for children, or without either a sleep. */
 export interface Wait {
   name: string;
   signal?: string;
+  /** The names of the children, as a JSON array. */
+  children?: string;
   timeoutMs?: number;
+}
+
+/** The message of a new child. */
+export interface Spawn {
+  topic: string;
+  group: string;
+  /** A JSON text. */
+  payload: string;
 }
 
 interface GroupOptions {
@@ -98,6 +110,10 @@ export class Lease {
   isWorkerStopping = (): boolean => false;
   /** The errors that each attempt would get again. They reject the message. */
   readonly incurable = new WeakSet<object>();
+  /** The errors of children and their limits. They reject it also in a group that keeps others. */
+  readonly rejecting = new WeakSet<object>();
+  /** True once this run has committed a step. */
+  hasStoredStep = false;
   /** The span of the run, once it has begun. */
   span = WorkSpan.NONE;
   readonly #brief: RequestOptions;
@@ -203,13 +219,21 @@ export class Lease {
    * the next message, if one is ready and the writes fit into one request.
    */
   commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
-    return this.#commit(writes, this.#own("ACK"), wantsNext, this.span);
+    const { result } = writes;
+    const ack = result === undefined ? this.#own("ACK") : this.#own("ACK", " RESULT $2", [result]);
+    return this.#commit(writes, ack, wantsNext, this.span);
   }
 
   /** Commits the writes together with a step, whose result is a JSON text. */
   async storeStep(name: string, result: string, writes: Writes, span: WorkSpan): Promise<void> {
     const step = this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
     await this.#commit(writes, step, false, span);
+  }
+
+  /** Commits a step that appends a child. */
+  async spawn(name: string, { topic, group, payload }: Spawn, span: WorkSpan): Promise<void> {
+    const rest = ` NAME $2 INTO ${qualified(topic)} GROUP ${literal(group)} PAYLOAD $3`;
+    await this.#commit(new Writes(), this.#own("SPAWN", rest, [name, payload]), false, span);
   }
 
   /** Returns the stored steps and waits of the message. */
@@ -221,8 +245,9 @@ export class Lease {
   async wait(waits: Wait[]): Promise<Step> {
     const params: unknown[] = [];
     const bind = (value: unknown): string => `$${params.push(value) + 1}`;
-    const clauses = waits.map(({ name, signal, timeoutMs }) => {
-      const given = Object.entries({ signal, timeout_ms: timeoutMs }).filter(([, v]) => v != null);
+    const clauses = waits.map(({ name, signal, children, timeoutMs }) => {
+      const options = { signal, children, timeout_ms: timeoutMs };
+      const given = Object.entries(options).filter(([, v]) => v != null);
       return ` NAME ${bind(name)} WITH (${given.map(([k, v]) => `${k} = ${bind(v)}`).join(", ")})`;
     });
     const wait = this.#own("WAIT", clauses.join(), params);
@@ -268,6 +293,7 @@ export class Lease {
   }
 
   async #rejects(reason: unknown): Promise<boolean> {
+    if (isA(reason, ChildFailed) || this.rejecting.has(reason as object)) return true;
     if (!this.incurable.has(reason as object)) return isA(reason, Reject);
     // Any other group keeps the message until the code is repaired, and a reject would drop it.
     const options = await this.#groupOptions();

@@ -27,6 +27,7 @@ export class Login {
   readonly #credentials: Credentials;
   readonly #hasFunction: boolean;
   readonly #asksForEachCall: boolean;
+  readonly #origin: Login | undefined;
   #current: User | undefined;
   #renewal: Renewal | undefined;
   /** Questions for a token have numbers, because their answers can come in another order. */
@@ -35,12 +36,16 @@ export class Login {
   /** The number of the first question after `forget`. */
   #wanted = 0;
 
+  /** With another login as its `source`, it shares the token, but no renewal in flight. */
   constructor(
-    credentials: Credentials,
+    source: Credentials | Login,
     private readonly json: <T>(request: Request) => Promise<T>,
   ) {
-    this.#credentials = credentials;
-    this.#hasFunction = typeof credentials.token === "function";
+    if (source instanceof Login && source.#answered >= source.#wanted) {
+      [this.#origin, this.#current] = [source, source.#current];
+    }
+    this.#credentials = source instanceof Login ? source.#credentials : source;
+    this.#hasFunction = typeof this.#credentials.token === "function";
     this.#asksForEachCall = this.#hasFunction && isBrowser();
   }
 
@@ -174,6 +179,7 @@ export class Login {
   #replace(number: number, user: User | undefined): void {
     const earlier = this.#current;
     [this.#answered, this.#current] = [number, user];
+    if (this.#origin) this.#origin.#current ??= user;
     if (earlier !== user) earlier?.end();
   }
 

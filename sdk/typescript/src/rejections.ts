@@ -1,5 +1,6 @@
 // Keeps the end of a job's run from ending the process as an unhandled rejection.
 
+import { ChildFailed } from "./children.js";
 import { WaitTimeout } from "./errors.js";
 import { isA } from "./failure.js";
 
@@ -40,5 +41,5 @@ function onRejection(reason: unknown): void {
 }
 
 export function isExpected(reason: unknown): boolean {
-  return expected.has(reason as object) || isA(reason, WaitTimeout);
+  return expected.has(reason as object) || isA(reason, WaitTimeout) || isA(reason, ChildFailed);
 }

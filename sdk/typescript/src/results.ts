@@ -5,7 +5,7 @@ import { typeName } from "./options.js";
 import { strictJson } from "./values.js";
 
 /** The server refuses a larger result. */
-const RESULT_MAX_BYTES = 2 ** 20;
+export const RESULT_MAX_BYTES = 2 ** 20;
 /** The server refuses a step with which all results of its job would be larger. */
 const JOB_MAX_BYTES = 8 * 2 ** 20;
 /** Beyond this size of a job's results, a step stores only the small values of getters. */

@@ -3,8 +3,7 @@
 import { RetryLater } from "./errors.js";
 import { after } from "./waiting.js";
 
-/** The time that commits, and all other requests, have after the handlers were cancelled. */
-const COMMIT_SECONDS = 1;
+/** The time that requests have after the handlers were cancelled. Commits have half of it. */
 const REQUEST_SECONDS = 2;
 
 /** Has a signal for each kind of work. They are aborted in this order. */
@@ -15,7 +14,7 @@ export class Shutdown {
   readonly #requests = new AbortController();
   /** No new poll begins. */
   readonly polls = this.#polls.signal;
-  /** The reason of these two returns a message without counting the attempt. */
+  /** The reason of these two is the error with which a message is returned. */
   readonly handlers = this.#handlers.signal;
   readonly commits = this.#commits.signal;
   readonly requests = this.#requests.signal;
@@ -37,14 +36,17 @@ export class Shutdown {
     const isFirst = !this.polls.aborted;
     this.#polls.abort();
     if (this.#runs === 0 || this.handlers.aborted) return;
-    if (isFirst) {
-      this.#timers.push(after(graceSeconds, () => this.advance(0)));
-      return;
-    }
-    this.#handlers.abort(new RetryLater(0));
+    if (isFirst) this.#timers.push(after(graceSeconds, () => this.advance(0)));
+    else this.cancel(new RetryLater(0), REQUEST_SECONDS);
+  }
+
+  /** Cancels the handlers of a running worker, and ends all of its requests within this time. */
+  cancel(reason: Error, seconds: number): void {
+    this.#polls.abort();
+    this.#handlers.abort(reason);
     this.#timers.push(
-      after(COMMIT_SECONDS, () => this.#commits.abort(new RetryLater(0))),
-      after(REQUEST_SECONDS, () => this.#endRequests()),
+      after(seconds / 2, () => this.#commits.abort(reason)),
+      after(seconds, () => this.#endRequests()),
     );
   }
 

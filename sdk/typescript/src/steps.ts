@@ -1,6 +1,7 @@
 // The steps and waits of one run of a handler.
 
 import { frames } from "./awaiters.js";
+import { checkedSize, resultsOf, type Child } from "./children.js";
 import { Demand, Watched } from "./demand.js";
 import { DuetError, LeaseLost, RetryLater, WaitTimeout } from "./errors.js";
 import type { Lease, Step, Wait } from "./lease.js";
@@ -29,6 +30,9 @@ interface Call {
   /** Set if the function can have steps and waits of its own. */
   scope?: Scope;
 }
+
+/** Does the work of a step, and stores its record under this name. */
+type MakeStep = (name: string, span: WorkSpan) => Promise<Step>;
 
 /** The steps and waits of a handler, or those inside one step. */
 class Scope {
@@ -125,6 +129,46 @@ export class Steps {
    * `work` can have steps and waits, which are named under this one.
    */
   async step(base: string, work: () => unknown, nests = false): Promise<unknown> {
+    const step = await this.#step(base, (name, span) => {
+      const call: Call = { steps: this, name, writes: new Writes() };
+      if (nests) call.scope = this.#newScope(call);
+      return this.#callAndStore(call, work, span);
+    });
+    return step.result;
+  }
+
+  /** Appends a child, unless an earlier run has done so. */
+  async spawn(base: string, topic: string, group: string, value: unknown): Promise<Child> {
+    const subject = `the payload of the child "${base}"`;
+    let payload: string;
+    try {
+      payload = checkedSize(strictJson(value, subject), subject);
+    } catch (error) {
+      this.lease[error instanceof RangeError ? "rejecting" : "incurable"].add(error as Error);
+      throw error;
+    }
+    const step = await this.#step(base, (name, span) => {
+      const commit = (): Promise<void> => this.lease.spawn(name, { topic, group, payload }, span);
+      return this.#order.store(() => this.#store(name, "null", commit));
+    }).catch(this.#rejectAtLimit);
+    return { name: step.name };
+  }
+
+  async join(names: string[], seconds: number, demand: Demand): Promise<unknown[]> {
+    if (names.length === 0) return [];
+    const wait = { name: "join", children: JSON.stringify([...new Set(names)]) };
+    const step = await this.#wait(wait, seconds, demand).catch(this.#rejectAtLimit);
+    if (step.state !== "timed_out") return resultsOf(names, step);
+    throw new WaitTimeout("the children have not finished in time");
+  }
+
+  readonly #rejectAtLimit = (error: unknown): never => {
+    if (isTooLarge(error)) this.lease.rejecting.add(error);
+    throw error;
+  };
+
+  /** Returns the stored record of a step, or else calls `make` once the step may begin. */
+  #step(base: string, make: MakeStep): Promise<Step> {
     const scope = this.#scopeFor(base);
     const earlier = this.#storage ? undefined : scope.earlierSteps;
     const step = this.#once(scope, scope.prefix + base, undefined, async (name, stored) => {
@@ -139,24 +183,22 @@ export class Steps {
         if (!this.lease.isCancelled) this.lease.cancel(new RetryLater(0));
       }
       this.#checkNew();
-      const call: Call = { steps: this, name, writes: new Writes() };
-      if (nests) call.scope = this.#newScope(call);
-      const running = this.#run(call, work);
+      const running = this.#run(name, make);
       scope.running.add(running);
       return running.finally(() => scope.running.delete(running));
     });
     scope.earlierSteps = Promise.allSettled([scope.earlierSteps, step]).then(() => undefined);
-    return (await step).result;
+    return step;
   }
 
   async waitFor(signal: string, seconds: number, demand: Demand): Promise<Signal> {
-    const step = await this.#wait(`wait:${signal}`, signal, seconds, demand);
+    const step = await this.#wait({ name: `wait:${signal}`, signal }, seconds, demand);
     if (step.state !== "timed_out") return { value: step.result, sender: step.sender ?? "" };
     throw new WaitTimeout(`the signal "${signal}" has not arrived in time`);
   }
 
   async sleep(seconds: number, demand: Demand): Promise<void> {
-    await this.#wait("sleep", undefined, seconds, demand);
+    await this.#wait({ name: "sleep" }, seconds, demand);
   }
 
   get #call(): Call | undefined {
@@ -164,7 +206,7 @@ export class Steps {
     return call instanceof Steps || call?.steps !== this ? undefined : call;
   }
 
-  #wait(name: string, signal: string | undefined, seconds: number, demand: Demand): Promise<Step> {
+  #wait({ name, ...awaited }: Wait, seconds: number, demand: Demand): Promise<Step> {
     // A handler that computes the time until a date gets a negative one in its next run.
     const timeoutMs = seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000);
     const scope = this.#scopeFor(name);
@@ -175,7 +217,7 @@ export class Steps {
     const currentStep = (): Writes | undefined =>
       this.#storage && this.#call !== owner ? this.#call?.writes : undefined;
     const add = (free: string): Promise<Step> =>
-      scope.waits.add({ name: free, signal, timeoutMs }, demand, { earlierSteps, currentStep });
+      scope.waits.add({ name: free, ...awaited, timeoutMs }, demand, { earlierSteps, currentStep });
     return this.#once(scope, base, demand, add);
   }
 
@@ -285,10 +327,12 @@ export class Steps {
     }));
   }
 
-  async #run(call: Call, work: () => unknown): Promise<Step> {
-    const span = this.lease.span.step(call.name);
+  async #run(name: string, make: MakeStep): Promise<Step> {
+    const span = this.lease.span.step(name);
     try {
-      return await span.run(() => this.#callAndStore(call, work, span));
+      const step = await span.run(() => make(name, span));
+      this.lease.hasStoredStep = true;
+      return step;
     } catch (error) {
       if (this.lease.isFailure(error)) span.fail(error);
       throw error;
@@ -322,18 +366,21 @@ export class Steps {
     const before = (this.#resultBytes ??= byteLength(JSON.stringify(stored)));
     const text = resultJson(value, plain, before);
     this.#resultBytes += byteLength(text);
+    const { name, writes } = call;
+    const store = (json: string): Promise<Step> =>
+      this.#store(name, json, () => this.lease.storeStep(name, json, writes.copy(), span));
     return this.#order.store(() =>
-      this.#store(call, text, span).catch((error: unknown) => {
+      store(text).catch((error: unknown) => {
         if (text === plain || !isTooLarge(error)) throw error;
-        return this.#store(call, plain, span);
+        return store(plain);
       }),
     );
   }
 
-  async #store({ name, writes }: Call, text: string, span: WorkSpan): Promise<Step> {
+  async #store(name: string, text: string, commit: () => Promise<void>): Promise<Step> {
     this.checkRunning();
     try {
-      await this.lease.storeStep(name, text, writes.copy(), span);
+      await commit();
       return { name, state: "done", result: JSON.parse(text), sender: null };
     } catch (error) {
       // The response may be lost, or the commit of an earlier call may have arrived late.

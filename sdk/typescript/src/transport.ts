@@ -44,11 +44,17 @@ export class Transport {
 
   constructor(
     urls: string[],
-    credentials: Credentials,
+    credentials: Credentials | Login,
     readonly defaults: { timeoutSeconds: number; retrySeconds: number },
   ) {
     this.#nodes = new Nodes(urls);
     this.login = new Login(credentials, (request) => this.json(request));
+  }
+
+  /** Returns a transport that shares only the credentials and the token with this one. */
+  fork(): Transport {
+    const urls = this.#nodes.all.map(({ url }) => url);
+    return new Transport(urls, this.login, this.defaults);
   }
 
   /** The URL of the node that gets the next request. */

@@ -86,11 +86,11 @@ export function now(): number {
 
 /** Yields the chunks of a body. Throws if it is silent for too long. */
 export async function* chunks(
-  response: Response,
+  message: Response | Request,
   silenceSeconds: number,
   signal?: AbortSignal,
 ): AsyncGenerator<Uint8Array<ArrayBuffer>> {
-  const reader = response.body?.getReader();
+  const reader = message.body?.getReader();
   let timer: ReturnType<typeof setTimeout> | undefined;
   try {
     while (reader) {

@@ -15,7 +15,7 @@ import { Sender } from "./sender.js";
 import { Shutdown } from "./shutdown.js";
 import { withSpan } from "./telemetry.js";
 import type { Row } from "./values.js";
-import { abortable, after, backoff, pause } from "./waiting.js";
+import { abortable, after, backoff, now, pause } from "./waiting.js";
 import type { Writes } from "./writes.js";
 
 export interface WorkerOptions {
@@ -38,7 +38,7 @@ export interface RunOptions {
   signals?: boolean;
 }
 
-const OPTIONS = {
+export const WORKER_OPTIONS = {
   concurrency: NUMBER,
   leaseSeconds: NUMBER,
   graceSeconds: NUMBER,
@@ -54,6 +54,27 @@ const POLLS_MAX = 4;
 const RECHECK_SECONDS = 0.2;
 /** The loss of one node is not worth a report. */
 const QUIET_FAILURES = 2;
+/** A job that begins after this share of a wake-up loses no attempt if it runs out of time. */
+const LATE_SHARE = 1 / 4;
+
+/** Returns the options with their defaults. Throws if one is unknown or out of range. */
+export function withDefaults(given: WorkerOptions): Required<WorkerOptions> {
+  const options: Required<WorkerOptions> = {
+    concurrency: 8,
+    leaseSeconds: 15,
+    graceSeconds: 25,
+    timeoutSeconds: Infinity,
+    stopBetweenSteps: false,
+    onError: (description, error) => console.error("%s", description, error),
+    ...checked(given, WORKER_OPTIONS),
+  };
+  const { concurrency, leaseSeconds, timeoutSeconds } = options;
+  if (!(concurrency >= 1 && leaseSeconds >= 1 && leaseSeconds <= 3600)) {
+    throw new RangeError("concurrency must be at least 1, and leaseSeconds from 1 to 3600");
+  }
+  if (timeoutSeconds <= 0) throw new RangeError("timeoutSeconds must be more than 0");
+  return options;
+}
 
 /** A member of a consumer group. `Client.worker` creates it. */
 export class Worker<R = Row> {
@@ -67,6 +88,10 @@ export class Worker<R = Row> {
   readonly #waiting = new Set<() => void>();
   #polls = 0;
   #hasReportedOutage = false;
+  /** The time at which the first poll has succeeded. */
+  #firstPollAt: number | undefined;
+  /** The working time of `runFor`, and the error with which it then cancels the handlers. */
+  #wakeUp: { seconds: number; reason: Error } | undefined;
 
   constructor(
     api: Api,
@@ -76,23 +101,32 @@ export class Worker<R = Row> {
     options: WorkerOptions,
   ) {
     checkHandler(handler);
-    this.#options = {
-      concurrency: 8,
-      leaseSeconds: 15,
-      graceSeconds: 25,
-      timeoutSeconds: Infinity,
-      stopBetweenSteps: false,
-      onError: (description, error) => console.error("%s", description, error),
-      ...checked(options, OPTIONS),
-    };
-    const { concurrency, leaseSeconds, timeoutSeconds } = this.#options;
-    if (!(concurrency >= 1 && leaseSeconds >= 1 && leaseSeconds <= 3600)) {
-      throw new RangeError("concurrency must be at least 1, and leaseSeconds from 1 to 3600");
-    }
-    if (timeoutSeconds <= 0) throw new RangeError("timeoutSeconds must be more than 0");
+    this.#options = withDefaults(options);
     const lasting = api.with({ ...LASTING, signal: this.#shutdown.requests });
-    this.#claims = new Claims(lasting, topic, group, leaseSeconds);
+    this.#claims = new Claims(lasting, topic, group, this.#options.leaseSeconds);
     this.#cancels = new Cancels(this.#claims);
+  }
+
+  /**
+   * Runs a new worker for a wake-up, until it is idle. Its grace time ends after `seconds`, and its
+   * requests `returnSeconds` later. Only this package uses it.
+   */
+  static async runFor<R>(worker: Worker<R>, seconds: number, returnSeconds: number): Promise<void> {
+    const message = "the wake-up is out of time; use shorter steps, or raise maxSeconds";
+    const reason = Object.assign(new Error(message), { name: "TimeoutError" });
+    worker.#wakeUp = { seconds, reason };
+    const cleanups = [
+      ignoreExpectedRejections(),
+      after(seconds - worker.#options.graceSeconds, () => worker.#isStopping || worker.stop()),
+      after(seconds, () => worker.#shutdown.cancel(reason, returnSeconds)),
+    ];
+    try {
+      await worker.runUntilIdle({ signals: false });
+    } finally {
+      for (const cleanup of cleanups) cleanup();
+    }
+    if (worker.#firstPollAt === undefined)
+      throw new Error("no poll has succeeded; check the URLs of the nodes");
   }
 
   /**
@@ -113,7 +147,7 @@ export class Worker<R = Row> {
 
   /** Takes no more messages, and lets the handlers finish. A second call cancels them. */
   stop(): void {
-    this.#shutdown.advance(this.#options.graceSeconds);
+    this.#shutdown.advance(this.#wakeUp ? Infinity : this.#options.graceSeconds);
     for (const wake of this.#waiting) wake();
   }
 
@@ -209,6 +243,7 @@ export class Worker<R = Row> {
   async #poll(waitSeconds: number): Promise<boolean> {
     const lease = Lease.of(this.#claims, await this.#claims.poll(waitSeconds));
     this.#hasReportedOutage = false;
+    this.#firstPollAt ??= now();
     if (!lease) return false;
     const job = this.#work(lease).finally(() => {
       this.#jobs.delete(job);
@@ -232,7 +267,9 @@ export class Worker<R = Row> {
     const name = `message ${partition}:${offset} of ${this.topic}`;
     const { handlers, commits } = this.#shutdown;
     lease.stopsBetweenSteps = this.#options.stopBetweenSteps;
-    lease.isWorkerStopping = () => this.#isStopping;
+    // Each wake-up stops, so a job that returned for free without progress could loop for ever.
+    lease.isWorkerStopping = () => this.#isStopping && (!this.#wakeUp || lease.hasStoredStep);
+    const beganAt = now();
     void lease.keep();
     const unwatch = this.#cancels.watch(lease);
     const span = lease.beginSpan();
@@ -246,7 +283,8 @@ export class Worker<R = Row> {
       return await abortable(commit, commits);
     } catch (thrown) {
       // The handler may have wrapped the error that returns its job between steps.
-      const error = isA(lease.signal.reason, RetryLater) ? lease.signal.reason : thrown;
+      let error = isA(lease.signal.reason, RetryLater) ? lease.signal.reason : thrown;
+      if (this.#isCutForFree(error, lease, beganAt)) error = new RetryLater(0);
       lease.end();
       if (lease.isWaiting) return undefined;
       // A cancelled handler may throw anything, but a commit that fails is still worth a report.
@@ -263,6 +301,14 @@ export class Worker<R = Row> {
       lease.end();
       span.end();
     }
+  }
+
+  /** Returns true if the end of a wake-up has cancelled a job that may well fit into the next. */
+  #isCutForFree(error: unknown, lease: Lease, beganAt: number): boolean {
+    if (!this.#wakeUp || error !== this.#wakeUp.reason) return false;
+    // The first job is never late, however slow the login was.
+    const delay = beganAt - (this.#firstPollAt ?? beganAt);
+    return lease.hasStoredStep || delay > this.#wakeUp.seconds * LATE_SHARE;
   }
 
   async #release(lease: Lease, reason: unknown): Promise<void> {

@@ -27,6 +27,8 @@ const RUNS_MAX = 30;
 export class Writes {
   /** True once the call has returned. */
   isClosed = false;
+  /** The JSON of the value that the handler of a child has returned. */
+  result: string | undefined;
   /** The sources of tokens that the job has streamed. */
   readonly streamed = new Set<unknown>();
   readonly #parts: Part[] = [];
@@ -64,7 +66,7 @@ export class Writes {
     return copy;
   }
 
-  /** Adds the ACK or the STEP. Returns the statements if one request can have them all. */
+  /** Adds the ACK, STEP or SPAWN. Returns the statements if one request can have them all. */
   finish(ack: Statement): Statement[] | undefined {
     this.add(ack);
     const [first, second] = this.#parts;

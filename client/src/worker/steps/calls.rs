@@ -12,13 +12,14 @@ use super::names::Names;
 use super::records::{Commit, Record, Records, WaitOptions};
 use crate::Error;
 use crate::lock::lock;
+use crate::worker::children::ChildFailed;
 
 /// The reason why a wait of a job has no result.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WaitError {
-    /// The timeout has passed without the signal of this name.
-    #[error("the wait for the signal `{0}` has timed out")]
+    /// The timeout has passed without the signal of this name. For a join, the name is `join`.
+    #[error("the wait for `{0}` has timed out")]
     TimedOut(String),
     /// The message is cancelled.
     #[error("the job was cancelled")]
@@ -26,6 +27,10 @@ pub enum WaitError {
     /// The request has failed, the value has another type, or the job cannot wait here.
     #[error(transparent)]
     Failed(#[from] Error),
+    /// A child of a join has ended without success. If the handler returns this error, the message
+    /// is rejected.
+    #[error(transparent)]
+    ChildFailed(ChildFailed),
 }
 
 pub fn handler_ended() -> WaitError {

@@ -13,14 +13,14 @@ use crate::worker::commit::commit;
 use crate::worker::failure::Failure;
 use crate::worker::lease::Lease;
 use crate::worker::results::rows;
-use crate::worker::write::Write;
+use crate::worker::write::{Write, literal, qualified};
 use crate::{Error, RequestOptions};
 
 const DONE: &str = "done";
 pub const TIMED_OUT: &str = "timed_out";
 pub const WAITING: &str = "waiting";
-/// The server refuses a larger result of a step.
-const RESULT_MAX_BYTES: usize = 1024 * 1024;
+/// The server refuses a larger result of a step or child, and a larger payload of a child.
+pub const RESULT_MAX_BYTES: usize = 1024 * 1024;
 
 /// A stored step or wait.
 #[derive(Clone, Debug)]
@@ -81,8 +81,10 @@ impl Records {
 /// The outcome of a step's work, which is not stored yet.
 #[derive(Debug)]
 pub struct Commit {
-    /// JSON text.
-    pub result: String,
+    /// The result, or the payload of the child.
+    pub json: String,
+    /// The topic and the group, if the step spawns a child.
+    pub child: Option<(String, String)>,
     pub writes: Vec<Write>,
     pub span: Span,
 }
@@ -90,13 +92,21 @@ pub struct Commit {
 /// Commits a step with its writes, and returns its record.
 pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, Error> {
     let Commit {
-        result,
+        json,
+        child,
         writes,
         span,
     } = step;
-    let (is_too_large, has_writes) = (result.len() > RESULT_MAX_BYTES, !writes.is_empty());
-    let params = vec![name.as_str().into(), result.as_str().into()];
-    let step = lease.own_with("STEP", " NAME $2 RESULT $3", params);
+    let (is_too_large, has_writes) = (json.len() > RESULT_MAX_BYTES, !writes.is_empty());
+    let params = vec![name.as_str().into(), json.as_str().into()];
+    let (step, result) = match &child {
+        None => (lease.own_with("STEP", " NAME $2 RESULT $3", params), json),
+        Some((topic, group)) => {
+            let (topic, group) = (qualified(topic), literal(group));
+            let rest = format!(" NAME $2 INTO {topic} GROUP {group} PAYLOAD $3");
+            (lease.own_with("SPAWN", &rest, params), "null".to_owned())
+        }
+    };
     let Err(error) = commit(lease, step, writes, false).await else {
         return Ok(Record {
             name,
@@ -115,7 +125,10 @@ pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, 
     lease.fail_span(&span, &failure);
     // Writes can exceed a quota, which has the same code but can be cured.
     if is_too_large || (error.code() == Some(ErrorCode::ValueTooLarge) && !has_writes) {
-        lease.note_incurable(&failure);
+        match child {
+            Some(_) => lease.note_rejection(text.clone()),
+            None => lease.note_incurable(&failure),
+        }
     }
     Err(Error::Configuration(text))
 }
@@ -124,6 +137,8 @@ pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, 
 #[derive(Clone, Debug)]
 pub struct WaitOptions {
     pub signal: Option<String>,
+    /// The names of the children of a join.
+    pub children: Option<Vec<String>>,
     pub timeout: Option<Duration>,
 }
 
@@ -131,6 +146,7 @@ impl WaitOptions {
     pub fn of_sleep(time: Duration) -> WaitOptions {
         WaitOptions {
             signal: None,
+            children: None,
             timeout: Some(time),
         }
     }
@@ -170,10 +186,13 @@ async fn send_waits(lease: &Lease, waits: &[Wait]) -> Result<Record, Error> {
     };
     for Wait { name, options, .. } in waits {
         let name = bind(name.as_str().into());
-        let signal = bind(options.signal.clone().into());
+        let (option, value) = match options.children.clone() {
+            Some(names) => ("children", bind(Value::from(names).to_string().into())),
+            None => ("signal", bind(options.signal.clone().into())),
+        };
         let timeout = bind(options.timeout.map(milliseconds).into());
         clauses.push(format!(
-            " NAME {name} WITH (signal = {signal}, timeout_ms = {timeout})"
+            " NAME {name} WITH ({option} = {value}, timeout_ms = {timeout})"
         ));
     }
     let wait = lease.own_with("WAIT", &clauses.join(","), params);

@@ -124,7 +124,10 @@ impl<'a> Scheduler<'a> {
         // The attempt may drop this future, which must not leave a transaction open.
         let store = async move { records::store(&lease, own_name, step).await };
         let error = match tokio::spawn(scope.run(store)).await {
-            Ok(Ok(record)) => return self.add(record),
+            Ok(Ok(record)) => {
+                self.lease.has_new_step.store(true, Ordering::Relaxed);
+                return self.add(record);
+            }
             Ok(Err(error)) => error,
             Err(error) => Error::Configuration(error.to_string()),
         };
@@ -219,7 +222,7 @@ fn waits(state: &State) -> Vec<Wait> {
     let records = state.records.as_ref();
     let undecided = records.into_iter().flat_map(|records| &records.undecided);
     let skipped = undecided.filter(|name| !state.names.is_taken(name));
-    // A stored wait keeps its signal and its deadline, whatever the options are.
+    // A stored wait keeps its signal, its children and its deadline, whatever the options are.
     let skipped = skipped.map(|name| (name, WaitOptions::of_sleep(Duration::ZERO)));
     let is_due = |call: &&Call| call.is_awaited() && matches!(call.stage, Stage::New);
     let called = state.pending.values().filter(is_due);

@@ -3,6 +3,7 @@
 `Client` blocks, and `AsyncClient` is the same for asyncio.
 """
 
+from ._children import Child, ChildFailed, ChildOutcome, Parent
 from ._client import AsyncClient
 from ._errors import (
     AuthenticationError,
@@ -26,20 +27,25 @@ from ._notify import JobStatus
 from ._parts import ChatMessage, text_of
 from ._sql import Result
 from ._steps import Signal
-from ._sync import Client, Job, Transaction, Worker
+from ._sync import Client, Job, Transaction, WakeHandler, Worker
 from ._transaction import AsyncTransaction
 from ._values import File, Row, Upload
+from ._wake import AsyncWakeHandler
 from ._worker import AsyncWorker
 
 __all__ = [
     "AsyncClient",
     "AsyncJob",
     "AsyncTransaction",
+    "AsyncWakeHandler",
     "AsyncWorker",
     "AuthenticationError",
     "Cancelled",
     "Change",
     "ChatMessage",
+    "Child",
+    "ChildFailed",
+    "ChildOutcome",
     "Client",
     "ConstraintViolation",
     "Error",
@@ -49,6 +55,7 @@ __all__ = [
     "Json",
     "LeaseLost",
     "NotFound",
+    "Parent",
     "PermissionDenied",
     "Reject",
     "Result",
@@ -60,6 +67,7 @@ __all__ = [
     "UniqueViolation",
     "Upload",
     "WaitTimeout",
+    "WakeHandler",
     "Worker",
     "WriteConflict",
     "text_of",

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 from ssl import SSLContext
 from typing import Self, TypedDict, Unpack
 
@@ -16,6 +17,7 @@ from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
 from ._transport import Transport
 from ._values import File, Row, Upload, Vectors
+from ._wake import MAX_SECONDS, AsyncWakeHandler
 from ._worker import AsyncWorker, WorkerOptions
 
 
@@ -186,8 +188,26 @@ class AsyncClient:
         self,
         topic: str,
         group: str,
-        handler: Callable[[AsyncJob], Awaitable[None]],
+        handler: Callable[[AsyncJob], Awaitable[object]],
         **options: Unpack[WorkerOptions],
     ) -> AsyncWorker:
         """Returns a worker that calls `handler` for each message once it runs."""
         return AsyncWorker(self._api, topic, group, handler, **options)
+
+    def wake_handler(
+        self,
+        topic: str,
+        group: str,
+        handler: Callable[[AsyncJob], Awaitable[object]],
+        *,
+        secret: str | Sequence[str],
+        max_seconds: float = MAX_SECONDS,
+        **options: Unpack[WorkerOptions],
+    ) -> AsyncWakeHandler:
+        """Returns a function for the group's `wake_url`, which runs a worker during each request.
+
+        `secret` is the group's `wake_secret`, or a list while that changes. A call returns within
+        `max_seconds`. Running steps get `grace_seconds` of that to commit, by default a third.
+        """
+        new_worker = partial(self.worker, topic, group, handler, **options)
+        return AsyncWakeHandler(new_worker, secret, max_seconds)

@@ -76,7 +76,7 @@ class Unavailable(Error):
 
 
 class WaitTimeout(TimeoutError):
-    """The signal that a job has waited for did not arrive in time."""
+    """The signal or the children that a job has waited for did not arrive or end in time."""
 
 
 class Cancelled(Exception):

@@ -2,13 +2,14 @@
 
 import inspect
 import re
-from collections.abc import AsyncIterable, Callable, Mapping
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Literal, overload
 
+from ._children import Child, Parent, names_of, parent_of
 from ._chunks import Chunk, Unset
 from ._lease import Lease
 from ._options import check_values
@@ -51,6 +52,8 @@ class Message:
     offset: int = 0
     #: The time at which the message was appended, in UTC. It is the same in every attempt.
     timestamp: datetime = _EPOCH
+    #: The job that has spawned this one, and that gets the return value of its handler.
+    parent: Parent | None = None
 
 
 async def decode(lease: Lease) -> Message:
@@ -58,7 +61,8 @@ async def decode(lease: Lease) -> Message:
     message = lease.message
     payload = message["payload"]
     row = dict(payload) if isinstance(payload, dict) else {}
-    table = row.pop("_table") if isinstance(row.get("_table"), str) else None
+    parent = parent_of(message)
+    table = row.pop("_table") if isinstance(row.get("_table"), str) and not parent else None
     if table:
         is_diff = row.keys() == {"before", "after"}
         row.pop("_deleted", None)
@@ -85,6 +89,7 @@ async def decode(lease: Lease) -> Message:
         partition=message["partition_id"],
         offset=message["offset"],
         timestamp=_EPOCH + timedelta(milliseconds=message["timestamp_ms"]),
+        parent=parent,
     )
 
 
@@ -155,6 +160,22 @@ class AsyncJob(Message):
     async def sleep(self, seconds: float) -> None:
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
         await self._steps.sleep(seconds)
+
+    async def spawn(self, name: str, topic: str, group: str, payload: object) -> Child:
+        """Appends a job with a JSON payload for this group, as a step, and so only once.
+
+        The child has the user and the trace of this job, but no key. A cancel reaches it too.
+        """
+        with self._steps.running(name, self.spawn) as step:
+            return await self._steps.spawn(step, topic, group, payload)
+
+    async def join(self, children: Iterable[Child], timeout: float | None = None) -> list[Any]:
+        """Waits as `wait_for` does, and returns the results of the children in their order.
+
+        Raises ChildFailed as soon as one has ended without a result, and WaitTimeout after
+        `timeout` seconds. The others then go on, and can be joined again.
+        """
+        return await self._steps.join(names_of(children), timeout)
 
     def _user_for(self, as_user: object) -> str | None:
         if isinstance(as_user, str):

@@ -14,6 +14,7 @@ from itertools import count, islice
 from typing import Any, TypeVar
 
 from ._api import Api, new_key
+from ._children import ChildFailed
 from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, causes, describe, is_transient
 from ._sql import Statement, literal, qualified, statement
 from ._tracing import WorkSpan
@@ -80,6 +81,12 @@ class Lease:
         self.has_wait_in_flight = False
         #: The errors of steps whose results cannot be stored, which each attempt would repeat.
         self.incurable: list[Exception] = []
+        #: The errors after which every group gives the message up, if they end the handler.
+        self.fatal: list[Exception] = []
+        #: The JSON that the handler of a child has returned.
+        self.result: str | None = None
+        #: True once this run has committed a step.
+        self.has_progressed = False
         self._at_interrupt: set[Callable[[], None]] = set()
 
     @property
@@ -122,7 +129,8 @@ class Lease:
         """Notes that the message is cancelled. The handler can use its job for the given time."""
         if not self.is_cancelled:
             self.is_cancelled = True
-            asyncio.get_running_loop().call_later(remaining_seconds, self._end)
+            timer = asyncio.get_running_loop().call_later(remaining_seconds, self._end)
+            self.ended.add_done_callback(lambda _: timer.cancel())
             self._interrupt()
 
     @contextmanager
@@ -182,11 +190,19 @@ class Lease:
 
     async def commit_step(self, name: str, result: str, writes: Writes) -> None:
         """Commits the writes of a step together with its result, which is JSON."""
-        step = self._own("STEP", " NAME $2 RESULT $3", name, result)
+        await self._commit_step(self._own("STEP", " NAME $2 RESULT $3", name, result), writes)
+
+    async def spawn(self, name: str, topic: str, group: str, payload: str) -> None:
+        """Commits a step that appends a child. The payload is JSON."""
+        rest = f" NAME $2 INTO {qualified(self.api.name(topic))} GROUP $3 PAYLOAD $4"
+        await self._commit_step(self._own("SPAWN", rest, name, group, payload), Writes())
+
+    async def _commit_step(self, step: Statement, writes: Writes) -> None:
         if request := self._commit_request(writes, step, {}):
             await self._fenced(partial(self.api.transport.send, request))
         else:
             await self._fenced(lambda: self._commit_in_transaction(writes, step))
+        self.has_progressed = True
 
     async def wait(self, waits: Mapping[str, Mapping[str, object]]) -> Row:
         """Returns the record of the wait that was over first, or closes the job and raises Waiting.
@@ -243,7 +259,8 @@ class Lease:
         With `wants_next`, a commit of one request leases the next message, if one is ready.
         `abandon` gets the id of its claim if a lost response may have had that message.
         """
-        ack, claim_id = self._own("ACK"), uuid.uuid4().hex
+        ack = self._own("ACK", " RESULT $2", self.result) if self.result else self._own("ACK")
+        claim_id = uuid.uuid4().hex
         claim = {"lease_seconds": self._seconds, "payload_format": "json"}
         names = {"claim_id": claim_id, "consumer_id": worker_name()}
         fields = {"next": claim, "column_types": True, **names} if wants_next else {}
@@ -313,6 +330,9 @@ class Lease:
         return is_last or self._is_hopeless(reason, options)
 
     def _is_hopeless(self, reason: BaseException, options: Mapping[str, object]) -> bool:
+        for cause in causes(reason):
+            if isinstance(cause, ChildFailed) or any(cause is each for each in self.fatal):
+                return True
         is_incurable = any(cause is each for cause in causes(reason) for each in self.incurable)
         # A group that never gives a message up keeps it until the handler is repaired.
         return is_incurable and _attempts_max(options) < math.inf

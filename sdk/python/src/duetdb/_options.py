@@ -21,6 +21,7 @@ _TYPES: dict[str, tuple[Any, str]] = {
     "idempotency_key": ((str, bytes), "a str"),
     "last": ((Integral, str), "an int"),
     "lease_seconds": _NUMBER,
+    "max_seconds": _NUMBER,
     "namespace": _TEXT,
     "password": _TEXT,
     "retry_for": _NUMBER,

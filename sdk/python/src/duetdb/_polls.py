@@ -1,6 +1,7 @@
 """Gets the messages for one run of a worker, and gives back those that it cannot handle."""
 
 import asyncio
+import time
 import uuid
 from contextlib import suppress
 
@@ -32,6 +33,8 @@ class Polls:
         self._until_idle = until_idle
         #: True once a run until idle has nothing left to do.
         self.is_idle = False
+        #: The monotonic time of the first poll that has succeeded.
+        self.began_at: float | None = None
         self._held: set[Lease] = set()
         self._job_ended = asyncio.Event()
         # One poll proves idleness only if no other one can get a message meanwhile.
@@ -104,6 +107,7 @@ class Polls:
             if is_in_doubt:
                 self.abandon(claim_id)
             raise
+        self.began_at = self.began_at or time.monotonic()
         self._abandoned = [each for each in self._abandoned if each not in abandoned]
         if not delivery["messages"]:
             return None

@@ -4,23 +4,25 @@ import asyncio
 import inspect
 import math
 import threading
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from itertools import chain, count
 from numbers import Real
 from typing import Any, NamedTuple
 
 from ._calls import Call, Wait
+from ._children import Child, results_of
 from ._errors import Cancelled, Error, LeaseLost, RetryLater, WaitTimeout
 from ._handlers import HANDLER_RETURNED
-from ._json import json_text, loads, utf8
+from ._json import dumps, json_text, loads, utf8
 from ._lease import Lease, log
 from ._order import Order
 from ._values import Row
 from ._writes import Writes
 
-#: The largest result that the server stores.
+#: The largest result, and the largest payload of a child, that the server stores.
 RESULT_MAX_BYTES = 1024 * 1024
 # The steps of a failed handler have this long to commit. One may wait for the code that has failed.
 _FINISH_SECONDS = 60
@@ -96,6 +98,9 @@ class Steps:
         self._has_handler_failed = False
         #: True if no new step begins once the worker stops.
         self.stops_between = False
+        #: True if the first new step begins nevertheless. Each wake-up stops, so a job that
+        #: returned without any progress could do so for ever.
+        self.must_progress = False
         #: Set when the worker stops.
         self.stopping = asyncio.Event()
         #: True once a stop has prevented a step. The job then returns, whatever the handler does.
@@ -198,7 +203,8 @@ class Steps:
         if self._lease.has_wait_in_flight:
             async with self._order.requests:
                 self._lease.check()
-        if self.stops_between and self.stopping.is_set() and not step.is_nested:
+        can_stop = self.stops_between and (self._lease.has_progressed or not self.must_progress)
+        if can_stop and self.stopping.is_set() and not step.is_nested:
             self.has_stopped = True
             # A handler that retries every error at once must not block the event loop.
             await asyncio.sleep(0)
@@ -250,8 +256,68 @@ class Steps:
         except (TypeError, ValueError) as error:
             self._lease.incurable.append(error)
             raise
+        commit = partial(self._lease.commit_step, step.name, text, step.writes)
+        try:
+            return await self._store(step, text, commit)
+        except Error as error:
+            # A request can also be too large to reach the check of its result.
+            if _exceeds_limit(error) or len(text) > RESULT_MAX_BYTES:
+                self._lease.incurable.append(error)
+            raise
+
+    async def spawn(self, step: Step, topic: str, group: str, payload: object) -> Child:
+        """Commits a step that appends a child, unless an earlier run has."""
+        _check_name(topic, "topic")
+        _check_name(group, "group")
+        if not await self.find(step):
+            with self.traced(step), self._fatal_limits():
+                text = self._child_text(payload, f"the payload of the child {step.name!r}")
+                commit = partial(self._lease.spawn, step.name, topic, group, text)
+                await self._store(step, "null", commit)
+        return Child(step.name)
+
+    async def join(self, names: list[str], timeout: float | None) -> list[Any]:
+        """Returns the results of children, or raises ChildFailed, WaitTimeout or Waiting."""
+        options = {"children": dumps(list(dict.fromkeys(names))), **_deadline(timeout)}
+        if not names:
+            return []
+        with self._fatal_limits():
+            record = await self._wait("join", options)
+        if record["state"] == "timed_out":
+            raise WaitTimeout(f"the children of {record['name']!r} did not end in time")
+        return results_of(names, record)
+
+    def set_result(self, result: object) -> None:
+        """Lets the acknowledgement of a child give this result to its parent."""
+        self._lease.result = self._child_text(result, "the result of the child")
+
+    def _child_text(self, value: object, what: str) -> str:
+        try:
+            text = utf8(json_text(value, what), what)
+            if len(text) > RESULT_MAX_BYTES:
+                raise Error(
+                    f"{what} has {len(text)} bytes, but the limit is {RESULT_MAX_BYTES}; "
+                    "store it in a row or a file, and pass its key",
+                    "VALUE_TOO_LARGE",
+                )
+        except (Error, TypeError, ValueError) as error:
+            self._lease.fatal.append(error)
+            raise
+        return text.decode()
+
+    @contextmanager
+    def _fatal_limits(self) -> Iterator[None]:
+        """Notes an exceeded limit, so that no parent waits for a job that can never finish."""
+        try:
+            yield
+        except Error as error:
+            if _exceeds_limit(error):
+                self._lease.fatal.append(error)
+            raise
+
+    async def _store(self, step: Step, text: str, commit: Callable[[], Awaitable[None]]) -> Any:
         async with self._order.requests:
-            stored = await self._commit(step, text)
+            stored = await self._commit(step, text, commit)
         self._order.extend([step.name])
         if step.is_nested:
             self._stored[step.name] = {"state": "done", "result": loads(text)}
@@ -259,28 +325,21 @@ class Steps:
             await self._order.turn(Call(step.name))
         return stored
 
-    async def _commit(self, step: Step, text: str) -> Any:
+    async def _commit(self, step: Step, text: str, commit: Callable[[], Awaitable[None]]) -> Any:
         try:
-            await self._lease.commit_step(step.name, text, step.writes)
-        except Error as error:
+            await commit()
+        except Error:
             # The step may have committed although its response was lost.
             record = (await self._lease.steps()).get(step.name)
             if record and record["state"] == "done":
                 return record["result"]
-            is_too_large = error.code == "VALUE_TOO_LARGE" and error.reason != "USER_MAX_BYTES"
-            # A request can also be too large to reach the check of its result.
-            if is_too_large or len(text) > RESULT_MAX_BYTES:
-                self._lease.incurable.append(error)
             raise
         return loads(text)
 
     async def signal(self, name: str, timeout: float | None) -> Signal:
         """Returns the next signal of this name, or raises WaitTimeout or Waiting."""
         _check_name(name)
-        options: dict[str, object] = {"signal": name}
-        if timeout is not None and timeout != math.inf:
-            options["timeout_ms"] = _milliseconds("timeout", timeout)
-        record = await self._wait(f"wait:{name}", options)
+        record = await self._wait(f"wait:{name}", {"signal": name, **_deadline(timeout)})
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the signal {name!r} did not arrive in time")
         return Signal(record["result"], record["sender"])
@@ -420,9 +479,20 @@ def _result_text(name: str, result: object) -> str:
     return utf8(json_text(result, what), what).decode()
 
 
-def _check_name(name: object) -> None:
+def _exceeds_limit(error: Error) -> bool:
+    return error.code == "VALUE_TOO_LARGE" and error.reason != "USER_MAX_BYTES"
+
+
+def _deadline(timeout: float | None) -> dict[str, object]:
+    """Returns the options of a wait with this timeout."""
+    if timeout is None or timeout == math.inf:
+        return {}
+    return {"timeout_ms": _milliseconds("timeout", timeout)}
+
+
+def _check_name(name: object, what: str = "name") -> None:
     if not isinstance(name, str):
-        raise TypeError(f"the name must be a str, not {type(name).__name__}")
+        raise TypeError(f"the {what} must be a str, not {type(name).__name__}")
 
 
 def _milliseconds(name: str, seconds: Any) -> int:

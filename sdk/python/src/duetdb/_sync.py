@@ -15,6 +15,7 @@ from collections.abc import (
 from contextlib import closing
 from typing import Any, Self, TypeVar, Unpack, overload
 
+from ._children import Child, names_of
 from ._chunks import Chunk, Unset
 from ._client import AsyncClient, ClientOptions, SqlOptions
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
@@ -29,6 +30,7 @@ from ._sql import Params, Result
 from ._steps import Signal
 from ._transaction import AsyncTransaction
 from ._values import File, Row, Upload
+from ._wake import MAX_SECONDS, AsyncWakeHandler, Headers
 from ._worker import AsyncWorker, WorkerOptions
 
 T = TypeVar("T")
@@ -126,6 +128,22 @@ class Job(Message):
         """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
         wait(self._steps.sleep(seconds))
 
+    def spawn(self, name: str, topic: str, group: str, payload: object) -> Child:
+        """Appends a job with a JSON payload for this group, as a step, and so only once.
+
+        The child has the user and the trace of this job, but no key. A cancel reaches it too.
+        """
+        with self._steps.running(name, self.spawn) as step:
+            return wait(self._steps.spawn(step, topic, group, payload))
+
+    def join(self, children: Iterable[Child], timeout: float | None = None) -> list[Any]:
+        """Waits as `wait_for` does, and returns the results of the children in their order.
+
+        Raises ChildFailed as soon as one has ended without a result, and WaitTimeout after
+        `timeout` seconds. The others then go on, and can be joined again.
+        """
+        return wait(self._steps.join(names_of(children), timeout))
+
     def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.
 
@@ -217,6 +235,21 @@ class Worker:
     def stop(self) -> None:
         """Takes no more messages, and lets the handlers finish. A second call cancels them."""
         background.loop().call_soon_threadsafe(self._worker.stop)
+
+
+class WakeHandler:
+    """Serves the `wake_url` of a consumer group. `Client.wake_handler` creates it."""
+
+    def __init__(self, handler: AsyncWakeHandler) -> None:
+        self._handler = handler
+
+    def __call__(self, headers: Headers, body: bytes | str, *, method: str = "POST") -> int:
+        """Verifies a request, runs the waiting jobs, and returns the HTTP status to respond with.
+
+        `body` must be unchanged. The status is 200 also if jobs have failed or are unfinished.
+        """
+        # The headers of a framework may be readable only in the request's thread.
+        return wait(self._handler(dict(headers.items()), body, method=method))
 
 
 class Client:
@@ -314,24 +347,46 @@ class Client:
         self,
         topic: str,
         group: str,
-        handler: Callable[[Job], None],
+        handler: Callable[[Job], object],
         **options: Unpack[WorkerOptions],
     ) -> Worker:
         """Returns a worker that calls `handler` for each message, each time in a new thread."""
 
-        def call(job: AsyncJob) -> None:
+        def call(job: AsyncJob) -> object:
             job._steps.begin_handler()
             with job._lease.span.active():
-                result: object = handler(Job(job))  # type: ignore[func-returns-value]
+                result = handler(Job(job))
             job._lease.writes.close(HANDLER_RETURNED)
             check_result(result, "use AsyncClient", has_written=not job._lease.writes.is_empty)
             if inspect.isawaitable(result):
                 raise TypeError("the handler must be a plain function; see AsyncClient")
+            return result
 
-        def in_its_thread(job: AsyncJob) -> Awaitable[None]:
+        def in_its_thread(job: AsyncJob) -> Awaitable[object]:
             return in_thread(lambda: call(job), "duetdb handler", outlasts_cancel=True)
 
         check_handler(handler)
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
         return Worker(self._client.worker(topic, group, in_its_thread, **options))
+
+    def wake_handler(
+        self,
+        topic: str,
+        group: str,
+        handler: Callable[[Job], object],
+        *,
+        secret: str | Sequence[str],
+        max_seconds: float = MAX_SECONDS,
+        **options: Unpack[WorkerOptions],
+    ) -> WakeHandler:
+        """Returns a function for the group's `wake_url`, which runs a worker during each request.
+
+        `secret` is the group's `wake_secret`, or a list while that changes. A call returns within
+        `max_seconds`. Running steps get `grace_seconds` of that to commit, by default a third.
+        """
+
+        def new_worker() -> AsyncWorker:
+            return self.worker(topic, group, handler, **options)._worker
+
+        return WakeHandler(AsyncWakeHandler(new_worker, secret, max_seconds))

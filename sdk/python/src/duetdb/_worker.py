@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import logging
 import math
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import closing, suppress
 from contextvars import Context, copy_context
@@ -11,7 +12,7 @@ from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._api import Api
 from ._cancels import Cancels
-from ._errors import LeaseLost, RetryLater, describe, is_transient
+from ._errors import LeaseLost, RetryLater, Unavailable, describe, is_transient
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, decode
 from ._lease import LOST, Lease
@@ -30,6 +31,8 @@ log = logging.getLogger("duetdb")
 _QUIET_FAILURES = 2
 # A worker that is out of time waits this long for its requests, and again to release messages.
 _LAST_SECONDS = 0.9
+# The end of a wake-up is kept for returning its jobs, but at most a quarter of its time.
+_RETURN_SECONDS = 2
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -55,7 +58,7 @@ class AsyncWorker:
         api: Api,
         topic: str,
         group: str,
-        handler: Callable[[AsyncJob], Awaitable[None]],
+        handler: Callable[[AsyncJob], Awaitable[object]],
         **options: Unpack[WorkerOptions],
     ) -> None:
         check_options(options, WorkerOptions)
@@ -71,11 +74,15 @@ class AsyncWorker:
                 "concurrency must be at least 1, and lease_seconds a whole number from 1 to 3600"
             )
         self._lease_seconds = int(lease_seconds)
-        self._grace_seconds = or_default(options.get("grace_seconds"), 25)
+        self._grace_seconds = options.get("grace_seconds")
+        self._last_seconds = _LAST_SECONDS
+        self._is_woken = False
+        # A run that begins this early in a wake-up would get little more time in the next one.
+        self._early_seconds = 0.0
         self._timeout_seconds = or_default(options.get("timeout_seconds"), math.inf)
         if self._timeout_seconds <= 0:
             raise ValueError(f"timeout_seconds must be positive, but is {self._timeout_seconds}")
-        self._stop_between_steps = or_default(options.get("stop_between_steps"), False)
+        self._stop_between_steps = options.get("stop_between_steps")
         self._stopping = asyncio.Event()
         self._out_of_time = asyncio.Event()
         self._has_reported_outage = False
@@ -98,6 +105,28 @@ class AsyncWorker:
         """Same as `run`, but also returns when no message is ready and no handler runs."""
         await self._run(signals, until_idle=True)
 
+    def _limit_to(self, seconds: float) -> float:
+        """Prepares a wake-up of this length. Returns the seconds after which it must stop."""
+        return_seconds = min(_RETURN_SECONDS, seconds / 4)
+        work_seconds = seconds - return_seconds
+        self._is_woken, self._early_seconds = True, work_seconds / 4
+        # The three waits at the end of `_run` share this time.
+        self._last_seconds = return_seconds / 2.5
+        self._grace_seconds = or_default(self._grace_seconds, seconds / 3)
+        if not 0 <= self._grace_seconds < work_seconds:
+            raise ValueError(
+                f"grace_seconds must be from 0 to less than {work_seconds}; or raise max_seconds"
+            )
+        return work_seconds - self._grace_seconds
+
+    async def _run_for(self, seconds: float) -> None:
+        """Same as `run_until_idle`, but stops early enough to return in this time."""
+        timer = asyncio.get_running_loop().call_later(self._limit_to(seconds), self._stopping.set)
+        try:
+            await self._run(False, until_idle=True)
+        finally:
+            timer.cancel()
+
     async def _run(self, signals: bool, *, until_idle: bool) -> None:
         loop = asyncio.get_running_loop()
 
@@ -118,23 +147,25 @@ class AsyncWorker:
             tasks = [out_of_time, self._start(self._end_grace()), watching, *places]
             try:
                 await asyncio.wait([working, out_of_time], return_when=asyncio.FIRST_COMPLETED)
-                await asyncio.wait([working], timeout=_LAST_SECONDS)
+                await asyncio.wait([working], timeout=self._last_seconds)
                 if not working.done():
                     log.warning("out of time; unfinished messages return when their leases end")
             finally:
                 for task in tasks:
                     task.cancel()
                 # Cancelled polls and commits note their claims, and transactions roll back.
-                await asyncio.wait([working, watching], timeout=_LAST_SECONDS / 3)
+                await asyncio.wait([working, watching], timeout=self._last_seconds / 3)
                 for task in tasks:
                     task.cancel()
             giving_back = self._start(polls.give_back())
             try:
-                await asyncio.wait([giving_back], timeout=_LAST_SECONDS)
+                await asyncio.wait([giving_back], timeout=self._last_seconds)
             finally:
                 giving_back.cancel()
         if self._error:
             raise self._error
+        if self._is_woken and polls.began_at is None:
+            raise Unavailable("no poll has succeeded; check the URLs of the nodes", "NO_RESPONSE")
 
     def _start(
         self, work: Coroutine[Any, Any, T], context: Context | None = None
@@ -147,7 +178,7 @@ class AsyncWorker:
 
     async def _end_grace(self) -> None:
         await self._stopping.wait()
-        await asyncio.sleep(self._grace_seconds)
+        await asyncio.sleep(or_default(self._grace_seconds, 25))
         self._out_of_time.set()
 
     async def _work(
@@ -203,6 +234,7 @@ class AsyncWorker:
         keeping = self._start(lease.keep())
         ends: list[asyncio.Future[Any]] = [handling, overdue, out_of_time]
         reason = LOST
+        is_early = time.monotonic() < (polls.began_at or 0) + self._early_seconds
         try:
             try:
                 with cancels.watch(lease):
@@ -221,6 +253,10 @@ class AsyncWorker:
                 await self._fail(lease, TimeoutError(f"{reason} (timeout_seconds)"))
             elif not is_cancelled:
                 return await self._finish(lease, handling, polls)
+            elif out_of_time.done() and is_early and not lease.has_progressed:
+                # A step that fits into no wake-up would otherwise run again and again.
+                reason = "the handler finished no step within the time of a wake-up"
+                await self._fail(lease, TimeoutError(f"{reason} (max_seconds)"))
             elif out_of_time.done():
                 await self._release(lease, RetryLater(0))
             else:
@@ -232,6 +268,7 @@ class AsyncWorker:
             return None
         finally:
             keeping.cancel()
+            lease.ended.cancel()
             lease.writes.discard()
 
     async def _handle(
@@ -255,13 +292,17 @@ class AsyncWorker:
 
     async def _call_handler(self, job: AsyncJob) -> None:
         steps, writes = job._steps, job._lease.writes
-        steps.stopping, steps.stops_between = self._stopping, self._stop_between_steps
+        steps.stopping, steps.must_progress = self._stopping, self._is_woken
+        steps.stops_between = or_default(self._stop_between_steps, self._is_woken)
         steps.begin_handler()
         try:
             work: object = self._handler(job)
             if not inspect.isawaitable(work):
                 raise TypeError("the handler must be an async function; see Client")
-            check_result(await work, "await it", has_written=not writes.is_empty)
+            result = await work
+            check_result(result, "await it", has_written=not writes.is_empty)
+            if job._message.parent:
+                steps.set_result(result)
         except Exception:
             if not writes.is_closed:
                 await steps.finish_running()

@@ -1,5 +1,6 @@
 //! The behaviours of the Rust client.
 
+mod children;
 mod concurrent_steps;
 mod concurrent_waits;
 mod faults;
@@ -10,6 +11,7 @@ mod steps;
 mod traces;
 mod urls;
 mod values;
+mod wake_ups;
 
 use std::sync::Arc;
 use std::time::Duration;

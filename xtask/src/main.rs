@@ -46,7 +46,8 @@ usage: cargo xtask COMMAND
                         --seed S, --first N, --refused
   age [ARGS]            build, then fill a cluster and measure its upkeep while users chat; --gib N
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
-                        --waiting N, --shapes one-key,many-keys,scheduled,waiting
+                        --waiting N, --capped N,
+                        --shapes one-key,many-keys,scheduled,waiting,capped
   subscribers [ARGS]    build, then measure idle subscribers; --idle N, --rooms N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, Redis, etcd and NATS, and
                         write the results into docs and README.md; takes 80 minutes. A trial with

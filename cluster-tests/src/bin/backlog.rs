@@ -4,6 +4,7 @@
 //! claims and acknowledges single messages on both in turns. The exit code is 1 if the median claim
 //! with the large backlog takes more than twice as long.
 
+use std::ops::Range;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,15 @@ const WAITS: [&str; 3] = [
     "signal = 'approval', timeout_ms = 86400000",
     "signal = 'approval'",
 ];
+/// Number of messages of each user at the cap.
+const MESSAGES_PER_USER: u64 = 100;
 const RATIO_MAX: f64 = 2.0;
+
+const TABLE: &str = "public.jobs (id BIGINT PRIMARY KEY, chat BIGINT, due TIMESTAMPTZ)";
+const GROUP: &str = "
+    CREATE TOPIC public.work;
+    ALTER TOPIC public.work ADD SOURCE jobs ON INSERT KEY (chat) DELIVER AT (due);
+    CREATE CONSUMER GROUP 'g' ON public.work WITH (ordered_by_key = true, fair_by = 'key')";
 
 /// Compare claims with a small and with a large backlog
 #[derive(Debug, Parser)]
@@ -37,6 +46,9 @@ struct Arguments {
     /// Number of jobs in the shape `waiting`
     #[arg(long, default_value_t = 100_000)]
     waiting: u64,
+    /// Number of messages in the shape `capped`
+    #[arg(long, default_value_t = 100_000)]
+    capped: u64,
     /// Measure only these shapes
     #[arg(long, value_delimiter = ',')]
     shapes: Vec<Shape>,
@@ -53,6 +65,8 @@ enum Shape {
     Scheduled,
     /// Their jobs sleep or wait for a signal, and the worker gets others
     Waiting,
+    /// Their users are at `max_in_flight_per_user`, and the worker gets those of another user
+    Capped,
 }
 
 /// A node with a backlog, and the times of its claims.
@@ -66,24 +80,21 @@ impl Backlog {
     async fn fill(shape: Shape, messages: u64) -> Backlog {
         let cluster = Cluster::start(1).await;
         let root = cluster.root().await;
-        root.ok("CREATE TABLE public.jobs (id BIGINT PRIMARY KEY, chat BIGINT, due TIMESTAMPTZ);
-             CREATE TOPIC public.work;
-             ALTER TOPIC public.work ADD SOURCE jobs ON INSERT KEY (chat) DELIVER AT (due);
-             CREATE CONSUMER GROUP 'g' ON public.work WITH (ordered_by_key = true, fair_by = 'key')")
+        let kind = if shape == Shape::Capped { "USER" } else { "" };
+        root.ok(&format!("CREATE {kind} TABLE {TABLE}; {GROUP}"))
             .await;
         let values = match shape {
             Shape::OneKey => "0, NULL".to_owned(),
             Shape::ManyKeys => format!("n % {}, NULL", messages / 10),
             Shape::Scheduled => "n, now() + interval '1 day'".to_owned(),
-            Shape::Waiting => "n, NULL".to_owned(),
+            Shape::Waiting | Shape::Capped => "n, NULL".to_owned(),
         };
-        let insert = async |values: &str, first: u64, last: u64| {
-            let rows = format!("SELECT n, {values} FROM generate_series({first}, {last}) n");
-            root.ok(&format!("INSERT INTO public.jobs {rows}")).await;
-        };
-        for step in 0..messages.div_ceil(ROWS_AT_ONCE) {
-            let first = step * ROWS_AT_ONCE + 1;
-            insert(&values, first, messages.min(first + ROWS_AT_ONCE - 1)).await;
+        if shape == Shape::Capped {
+            fill_capped(&root, &values, messages).await;
+        } else {
+            for insert in inserts(&values, 0..messages, ROWS_AT_ONCE) {
+                root.ok(&insert).await;
+            }
         }
         if shape == Shape::Waiting {
             let leases = stream::iter(0..messages.div_ceil(WAITS_PER_LEASE));
@@ -93,8 +104,10 @@ impl Backlog {
             let counts: Vec<u64> = waits.collect().await;
             assert_eq!(counts.iter().sum::<u64>(), messages, "all jobs wait");
         }
-        if matches!(shape, Shape::Scheduled | Shape::Waiting) {
-            insert("n, NULL", messages + 1, messages + SMALL).await;
+        if matches!(shape, Shape::Scheduled | Shape::Waiting | Shape::Capped) {
+            for insert in inserts("n, NULL", messages..messages + SMALL, ROWS_AT_ONCE) {
+                root.ok(&insert).await;
+            }
         }
         let times = Vec::new();
         Backlog {
@@ -128,6 +141,36 @@ impl Backlog {
     }
 }
 
+/// Returns the statements that insert the jobs with these ids, `rows` at a time.
+fn inserts(values: &str, ids: Range<u64>, rows: u64) -> impl Iterator<Item = String> {
+    let end = ids.end;
+    ids.step_by(rows as usize).map(move |first| {
+        let last = end.min(first + rows) - 1;
+        let select = format!("SELECT n, {values} FROM generate_series({first}, {last}) n");
+        format!("INSERT INTO public.jobs {select}")
+    })
+}
+
+/// Divides the messages among new users, and leases messages until each user is at the cap of 1.
+async fn fill_capped(root: &User, values: &str, messages: u64) {
+    root.ok("ALTER CONSUMER GROUP 'g' ON public.work WITH (max_in_flight_per_user = 1)")
+        .await;
+    for (user, insert) in inserts(values, 0..messages, MESSAGES_PER_USER).enumerate() {
+        root.ok(&format!("CREATE USER user_{user}")).await;
+        root.ok(&format!("EXECUTE AS USER 'user_{user}' ({insert})"))
+            .await;
+    }
+    let request = json!({
+        "topic_id": "public.work", "group_id": "g", "lease_seconds": 3600, "timeout_seconds": 1,
+    });
+    let mut leased = 0;
+    while let count @ 1.. = root.consume(request.clone()).await.messages().len() {
+        leased += count as u64;
+    }
+    let users = messages.div_ceil(MESSAGES_PER_USER);
+    assert_eq!(leased, users, "each user has one leased message");
+}
+
 /// Leases some messages, and lets their jobs wait. Returns the number of those that do.
 async fn wait(root: &User) -> u64 {
     let request = json!({
@@ -151,6 +194,7 @@ async fn main() -> ExitCode {
     let Arguments {
         messages,
         waiting,
+        capped,
         shapes,
     } = Arguments::parse();
     let is_wanted = |shape: &&Shape| shapes.is_empty() || shapes.contains(shape);
@@ -158,6 +202,7 @@ async fn main() -> ExitCode {
     for shape in Shape::value_variants().iter().filter(is_wanted) {
         let (few, many) = match shape {
             Shape::Waiting => (0, waiting),
+            Shape::Capped => (0, capped),
             _ => (SMALL, messages),
         };
         let mut large = Backlog::fill(*shape, many).await;

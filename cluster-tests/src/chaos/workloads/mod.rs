@@ -19,11 +19,13 @@
 //! - [`subscribers`] (W14): copies of tables that follow their changes from node to node
 //! - [`rooms`] (W15): policies that keep users out of the rooms that they have left
 //! - [`agents`] (W16): steps, signals, REDRIVE and PURGE
+//! - [`children`] (W17): child jobs, and the cap on the leases of each user
 
 pub mod agents;
 pub mod backups;
 pub mod bank;
 pub mod changes;
+pub mod children;
 pub mod churn;
 mod clients;
 pub mod constraints;
@@ -54,7 +56,7 @@ use crate::{Cluster, User};
 
 /// All optional workloads, in the order in which they start and stop. [`rows`] is not in the list,
 /// because it is part of every run. Its acknowledged writes show whether the cluster works.
-const KINDS: [&[Kind]; 17] = [
+const KINDS: [&[Kind]; 18] = [
     changes::KINDS,
     groups::KINDS,
     leases::KINDS,
@@ -62,6 +64,7 @@ const KINDS: [&[Kind]; 17] = [
     subscribers::KINDS,
     rooms::KINDS,
     agents::KINDS,
+    children::KINDS,
     lists::KINDS,
     bank::KINDS,
     register::KINDS,

@@ -17,6 +17,7 @@ use cluster_tests::release::Release;
 use cluster_tests::{Cluster, binary, sound, wait};
 use serde_json::json;
 
+use crate::messages::steps::{SCHEMA, lease};
 use crate::support::history::assert_history;
 
 /// Variable with the path of the older server. The full tier sets it to the latest release.
@@ -148,4 +149,46 @@ async fn new_time_zones_apply_once_all_members_have_them() {
     wait::until("the index is rebuilt", Duration::from_secs(60), rebuilt).await;
     assert_offset(7, "2027-01-10").await;
     sound::assert_sound(&cluster).await;
+}
+
+#[tokio::test]
+async fn a_job_of_the_older_build_has_children_and_a_cap_after_the_upgrade() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.bootstrap().await;
+    let (root, first) = (cluster.root().await, cluster.ids().await[0]);
+    root.ok(&SCHEMA.replace("{ns}", "public")).await;
+    root.ok("INSERT INTO public.asked VALUES (1, '7')").await;
+    let parent = lease(&root, "public").await;
+    let alter = "ALTER CONSUMER GROUP 'g' ON public.work WITH";
+    let new = [
+        format!("SPAWN {parent} NAME 'a' INTO public.work GROUP 'g' PAYLOAD '1'"),
+        format!("{alter} (max_in_flight_per_user = 1)"),
+        format!("{alter} (max_per_second = 99.5)"),
+    ];
+    for node in 0..3 {
+        for sql in new.iter().filter(|_| node > 0) {
+            cluster.client().transfer_leader(first).await.unwrap();
+            let reply = root.sql_on(&cluster.urls()[0], sql, &[]).await;
+            let said = reply.body.to_string();
+            assert!(said.contains("UPGRADE_PENDING"), "{sql}: {said}");
+        }
+        assert!(cluster.nodes_mut()[node].terminate().await.success());
+        cluster.nodes_mut()[node].set_server(None);
+        cluster.restart(&[node]).await;
+    }
+    for sql in &new {
+        let succeeds = async || (root.sql(sql).await.status == 200).then_some(());
+        wait::until(sql, Duration::from_secs(60), succeeds).await;
+    }
+    let at_cap = root.cells("CONSUME FROM public.work GROUP 'g'").await;
+    assert_eq!(at_cap, json!([]));
+    let join = |job: &str| format!(r#"WAIT {job} NAME 'all' WITH (children = '["a"]')"#);
+    root.ok(&join(&parent)).await;
+    let child = lease(&root, "public").await;
+    root.ok(&format!("ACK {child} RESULT '2'")).await;
+    let parent = lease(&root, "public").await;
+    assert_eq!(root.rows(&join(&parent)).await[0]["state"], "joined");
+    sound::assert_sound(&cluster).await;
+    assert_same_state(&cluster).await;
 }

@@ -1,6 +1,7 @@
 //! Topics, consumer groups, and the jobs of workers.
 
 mod ack_repeats;
+mod children;
 mod consume_answers;
 mod cron;
 mod deliveries;
@@ -9,6 +10,7 @@ pub mod groups;
 mod queues;
 mod retention;
 mod seed;
+mod shares;
 mod signals;
 pub mod steps;
 mod topic_streams;

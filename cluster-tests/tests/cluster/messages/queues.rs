@@ -8,6 +8,7 @@ mod large_jobs;
 mod losses;
 mod schedules;
 mod sources;
+mod wake_ups;
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ async fn reached(user: &User, sql: &str) -> u64 {
 }
 
 /// Starts a long poll on a node, and runs `sql` as root when it waits. Returns its response.
-async fn woken(root: &User, worker: &User, url: &str, poll: &str, sql: &str) -> Reply {
+pub async fn woken(root: &User, worker: &User, url: &str, poll: &str, sql: &str) -> Reply {
     let running = "SELECT pid FROM system.activity WHERE state = 'active' AND query = $1";
     let wake = async {
         wait::until("the long poll waits", WOKEN, async || {

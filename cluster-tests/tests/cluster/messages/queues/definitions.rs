@@ -20,6 +20,11 @@ async fn bad_options_and_loops_are_refused() {
         ),
         ("lease_seconds = 3601", "from 1 to 3600"),
         ("max_in_flight = -1", "syntax error"),
+        ("max_in_flight_per_user = 0", "a whole number from 1"),
+        ("max_in_flight_per_user = 1.5", "out of range"),
+        ("max_per_second = 0.0000009", "a number from 0.000001"),
+        ("max_per_second = 1e10", "a number from 0.000001"),
+        ("max_per_second = 'NaN'", "a number from 0.000001"),
         ("fair_by = 'tenant'", "'user', 'key' or NULL"),
         ("ordered_by_key = 'maybe'", "true or false"),
         (
@@ -139,4 +144,24 @@ async fn limits_and_pauses_hold_messages_back() {
         began.elapsed().as_millis() >= 1_990,
         "the rate was exceeded"
     );
+}
+
+#[tokio::test]
+async fn a_rate_can_have_a_fraction_and_a_cap_can_change() {
+    let (_cluster, root) = chat(1, "CREATE CONSUMER GROUP 'g' ON app.work").await;
+    for (name, value, shown) in [
+        ("max_per_second", ".5", Some("0.5")),
+        ("max_per_second", "2.3333333", Some("2.333333")),
+        ("max_per_second", "3.0", Some("3")),
+        ("max_per_second", "1e-2", Some("0.01")),
+        ("max_per_second", "NULL", None),
+        ("max_in_flight_per_user", "2", Some("2")),
+        ("max_in_flight_per_user", "1", Some("1")),
+        ("max_in_flight_per_user", "NULL", None),
+    ] {
+        let alter = format!("ALTER CONSUMER GROUP 'g' ON app.work WITH ({name} = {value})");
+        root.ok(&alter).await;
+        let query = format!("SELECT options::jsonb ->> '{name}' FROM system.consumer_groups");
+        assert_eq!(root.cells(&query).await, json!([[shown]]), "{alter}");
+    }
 }

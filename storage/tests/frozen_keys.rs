@@ -139,7 +139,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
         (catalog::file_use(types::file::FileId { period: 2, number: [3; 16] }, b"pk"), "0001390000000203030303030303030303030303030303706b"),
         (storage::keys::children::link((1, "g", 2), 3), "00013a0100000001670001000000020000000000000003"),
-        (storage::keys::children::member(&storage::keys::children::family((1, "g", 2), 3), (4, "h", 5), 6), "00013a020000000167000100000002000000000000000300000004680001000000050000000000000006"),
+        (storage::keys::children::member(&storage::keys::children::family((1, "g", 2), 7, 3), (4, "h", 5), 6), "00013a0200000001670001000000020000000000000007000000000000000300000004680001000000050000000000000006"),
         (storage::keys::children::review((1, "g", 2)), "00013a030000000167000100000002"),
         (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
         (changes::log(2), "00011900000002"),

@@ -3,7 +3,7 @@
 //! ```text
 //! job    := topic id, group, partition (u32), offset (u64)
 //! link   := 1 job
-//! family := 2 job of the root
+//! family := 2 topic id, group, partition (u32), chain (u64), offset (u64) of the root
 //! member := family job
 //! review := 3 topic id, group, partition (u32)
 //! ```
@@ -34,8 +34,9 @@ pub fn link(place: Place<'_>, offset: Offset) -> Vec<u8> {
 }
 
 /// The key that counts the descendants of a job that is no child itself.
-pub fn family(place: Place<'_>, offset: Offset) -> Vec<u8> {
-    numbered(&with_place(prefix(FAMILY), place), offset)
+pub fn family(place: Place<'_>, chain: u64, offset: Offset) -> Vec<u8> {
+    let families = numbered(&with_place(prefix(FAMILY), place), chain);
+    numbered(&families, offset)
 }
 
 /// The key that lists a child in its [`family`].

@@ -61,6 +61,9 @@ pub struct Lineage {
     /// Wall time of the first ancestor's message. It tells apart users who had the same name.
     #[prost(int64, tag = "6")]
     pub written_at: WallTimeUs,
+    /// The hash of the owner and the key of `root`, by which a cancel finds its descendants.
+    #[prost(uint64, tag = "7")]
+    pub chain: u64,
 }
 
 /// A child, as the step of its parent has it.
@@ -132,9 +135,10 @@ mod tests {
             group: "g".to_owned(),
             depth: 5,
             written_at: 6,
+            chain: 7,
             ..Lineage::default()
         };
-        let frozen = b"\x0a\x00\x12\x01n\x1a\x01g\x22\x00\x28\x05\x30\x06";
+        let frozen = b"\x0a\x00\x12\x01n\x1a\x01g\x22\x00\x28\x05\x30\x06\x38\x07";
         assert_eq!(lineage.encode_to_vec(), frozen);
         let step = Step {
             child: Some(Box::new(Child {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use storage::{Batch, Read, purges};
 use topics::{fetch, groups};
-use types::command::{CommandKind, LeasedMessage, Spawn, Wait};
+use types::command::{CommandKind, LeasedMessage, Notify, Spawn, Wait};
 use types::outcome::CommandResult;
 use types::pending::PendingState;
 use types::steps::{Step, StepState};
@@ -25,6 +25,8 @@ struct Child {
     user: String,
     /// The ancestor that is no child.
     root: Id,
+    /// The key of that ancestor.
+    key: String,
     /// False while it runs. A reset can also return a lost child until the leader reports the loss.
     is_final: bool,
     /// The states that its outcome can have. Empty while it runs.
@@ -68,6 +70,7 @@ impl Families {
         }
         let above = self.children.iter().find(|of| of.id == *parent);
         let root = above.map_or(parent, |of| &of.root).clone();
+        let key = above.map_or(&job.key, |of| &of.key).clone();
         self.note(root != *parent, "a grandchild");
         self.note(id.0 != parent.0, "a child in another topic");
         self.note(id.1 == parent.1, "a child in the group of its parent");
@@ -77,6 +80,7 @@ impl Families {
             name: spawn.name.clone(),
             user: job.user,
             root,
+            key,
             is_final: false,
             ends: &[],
             result: Value::Null,
@@ -105,12 +109,22 @@ impl Families {
         }
     }
 
-    /// Checks that a cancel has reached the descendants of a job. Returns the unfinished ones.
-    pub fn cancel(&mut self, commit: &Commit, root: &Id) -> Result<Vec<Id>, String> {
+    /// Checks that a cancel has reached the descendants of its key. Returns the unfinished ones.
+    pub fn cancel(&mut self, commit: &Commit, notify: &Notify) -> Result<Vec<Id>, String> {
         let mut cancelled = Vec::new();
         for at in 0..self.children.len() {
             let child = &mut self.children[at];
-            if child.root != *root || child.is_final {
+            let root = child.root.clone();
+            let options = groups::options(&*commit.before, root.0, &root.1).unwrap();
+            let is_reached = options.is_some_and(|of| {
+                of.ordered_by_key && (of.user_signals || !notify.needs_user_signals)
+            });
+            let named = (
+                notify.topic_id,
+                &notify.key,
+                notify.user.as_deref().unwrap_or_default(),
+            );
+            if !is_reached || named != (root.0, &child.key, child.user.as_str()) || child.is_final {
                 continue;
             }
             child.is_final = true;
@@ -120,7 +134,7 @@ impl Families {
             };
             let (id, parent) = (child.id.clone(), child.parent.clone());
             let after = message(&*commit.after, &id);
-            let is_orphan = parent != *root && !is_open(&*commit.before, &parent);
+            let is_orphan = parent != root && !is_open(&*commit.before, &parent);
             self.note(is_orphan, "a cancel below a finished child");
             self.note(after.is_some(), "a cancel of a leased child");
             if after.is_some_and(|of| of.state != PendingState::Cancelled) {

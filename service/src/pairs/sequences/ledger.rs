@@ -232,13 +232,7 @@ impl Ledger {
             }
             let job = self.jobs.entry(id.clone()).or_default();
             match &notify.signal {
-                None => {
-                    job.is_finished = true;
-
-                    for child in self.families.cancel(commit, id)? {
-                        self.jobs.entry(child).or_default().is_finished = true;
-                    }
-                }
+                None => job.is_finished = true,
                 Some(signal) if job.awaited.as_ref() == Some(&signal.name) => {
                     let waits = after
                         .get(id)
@@ -246,6 +240,11 @@ impl Ledger {
                     *is_received.entry(&id.1).or_default() |= !waits;
                 }
                 Some(_) => {}
+            }
+        }
+        if notify.signal.is_none() {
+            for child in self.families.cancel(commit, notify)? {
+                self.jobs.entry(child).or_default().is_finished = true;
             }
         }
         match is_received.iter().find(|(_, is_received)| !**is_received) {

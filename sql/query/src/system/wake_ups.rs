@@ -19,9 +19,9 @@ pub(super) const WAKE_UPS: Columns = &[
     ("sent", DataType::BigInt),
     ("open_requests", DataType::BigInt),
     ("unclaimed", DataType::BigInt),
-    ("last_sent_at", DataType::Timestamp),
+    ("last_sent_at", DataType::DateTime),
     ("last_error", DataType::Text),
-    ("last_error_at", DataType::Timestamp),
+    ("last_error_at", DataType::DateTime),
 ];
 
 /// The wake-ups that the current leader has sent for one group.
@@ -56,7 +56,7 @@ pub(super) fn ask(facts: &dyn SystemFacts) -> types::Result<Vec<WakeUpStatus>> {
 pub(super) fn rows(read: &dyn Read, known: &[WakeUpStatus]) -> storage::Result<Builder> {
     let known = known.iter().map(|of| ((of.topic_id, of.group.clone()), of));
     let known: BTreeMap<_, _> = known.collect();
-    let time = |at: Option<WallTimeUs>| at.map_or(Value::Null, Value::Timestamp);
+    let time = |at: Option<WallTimeUs>| at.map_or(Value::Null, Value::DateTime);
     let mut table = Builder::new(WAKE_UPS);
     for queue in queues(read, None)? {
         let Some(url) = &queue.options.wake_url else {

@@ -5,7 +5,7 @@ use storage::keys::children::{self as keys, FAMILY, LINK, REVIEW};
 use storage::{Result, ensure};
 use types::steps::Step;
 
-use super::links::{Link, Review, running};
+use super::links::{Link, Review, of_member, running};
 use super::losses::is_pending;
 use crate::check::state::State;
 use crate::groups::record;
@@ -13,7 +13,7 @@ use crate::groups::record;
 pub(crate) fn record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (part, ..) = (fields.byte()?, fields.u32()?, fields.name()?, fields.u32()?);
-    match (part, fields.rest().get(size_of::<u64>()..)) {
+    match (part, fields.rest().get(2 * size_of::<u64>()..)) {
         (LINK, _) => link(state, key, &record::decode(key, stored)?),
         (FAMILY, Some([])) => {
             let size: u64 = record::decode(key, stored)?;
@@ -25,9 +25,7 @@ pub(crate) fn record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()>
             Ok(())
         }
         (FAMILY, Some(child)) => {
-            let link: Link =
-                record::required(state.read, &[&keys::prefix(LINK)[..], child].concat())?;
-            let [_, _, member] = link.keys();
+            let [_, _, member] = of_member(state.read, child)?.keys();
             ensure!(
                 member == key && stored.is_empty(),
                 "the child has another family"

@@ -33,6 +33,9 @@ pub struct Link {
     /// The last dead letter that has taken the parent's steps.
     #[prost(message, optional, tag = "6")]
     pub letter: Option<DeadLetterPlace>,
+    /// See [`types::children::Lineage::chain`].
+    #[prost(uint64, tag = "7")]
+    pub chain: u64,
 }
 
 /// The progress of the search for the children that a group's partition has lost.
@@ -58,14 +61,14 @@ impl Link {
     /// Returns the keys of the link, of its family, and of its member in that.
     pub fn keys(&self) -> [Vec<u8>; 3] {
         let (place, offset) = (self.child.place(), self.child.offset);
-        let family = keys::family(self.root.place(), self.root.offset);
+        let family = keys::family(self.root.place(), self.chain, self.root.offset);
         let member = keys::member(&family, place, offset);
         [keys::link(place, offset), family, member]
     }
 
     /// Returns the number of members in the child's family.
     pub fn family_size(&self, read: &dyn Read) -> Result<u64> {
-        let family = keys::family(self.root.place(), self.root.offset);
+        let family = keys::family(self.root.place(), self.chain, self.root.offset);
         Ok(record::load(read, &family)?.unwrap_or(0))
     }
 
@@ -97,16 +100,35 @@ pub fn running(step: &Step) -> Option<&JobPlace> {
     (child.job.as_ref()).filter(|_| child.state() == ChildState::Running)
 }
 
-/// Returns the unfinished descendants of a job that is no child, in the order of their places.
-pub fn descendants(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Vec<Link>> {
-    let (family, mut links) = (keys::family(place, offset), Vec::new());
-    if read.get(&family)?.is_some() {
-        for pair in under(read, &family).skip(1) {
-            let link = [&keys::prefix(keys::LINK)[..], &pair?.0[family.len()..]].concat();
-            links.push(record::required(read, &link)?);
-        }
-    }
-    Ok(links)
+/// Returns a member of the last family of a chain whose root is below an offset.
+pub fn last_family(
+    read: &dyn Read,
+    place: Place<'_>,
+    chain: u64,
+    end: Offset,
+) -> Result<Option<Link>> {
+    let [start, end] = [0, end].map(|offset| keys::family(place, chain, offset));
+    let (len, families) = (start.len(), KeyRange::new(start, end));
+    let last = read
+        .scan(&families, Direction::Reverse)
+        .next()
+        .transpose()?;
+    last.map(|(key, _)| of_member(read, &key[len..]))
+        .transpose()
+}
+
+/// Returns all members of a child's family, in the order of their places.
+pub fn family_of(read: &dyn Read, link: &Link) -> Result<Vec<Link>> {
+    let [_, family, _] = link.keys();
+    let members = under(read, &family).skip(1);
+    members
+        .map(|pair| of_member(read, &pair?.0[family.len()..]))
+        .collect()
+}
+
+/// Returns the link of the child that the end of a member's key names.
+pub fn of_member(read: &dyn Read, child: &[u8]) -> Result<Link> {
+    record::required(read, &[&keys::prefix(keys::LINK)[..], child].concat())
 }
 
 /// Tells the unfinished children of these steps that a dead letter has taken the steps.
@@ -148,9 +170,10 @@ mod tests {
             name: "n".to_owned(),
             author: "u".to_owned(),
             letter: Some(DeadLetterPlace::default()),
+            chain: 7,
             ..Link::default()
         };
-        let frozen = b"\x0a\x00\x12\x00\x1a\x01n\x22\x00\x2a\x01u\x32\x00";
+        let frozen = b"\x0a\x00\x12\x00\x1a\x01n\x22\x00\x2a\x01u\x32\x00\x38\x07";
         assert_eq!(link.encode_to_vec(), frozen);
         let (next, reason) = (1, "r".to_owned());
         assert_eq!(

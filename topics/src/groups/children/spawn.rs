@@ -13,6 +13,7 @@ use types::{Error, ErrorCode};
 
 use super::links::Link;
 use crate::groups::failure::{CommandFailure, into_result, invalid, lease_lost};
+use crate::groups::queue::numbers::hash;
 use crate::groups::queue::options::options;
 use crate::groups::queue::records::Place;
 use crate::groups::steps::commands::{begin_step, check_size, finish};
@@ -126,6 +127,7 @@ fn lineage(
         group: command.group.clone(),
         depth,
         written_at: message.written_at()?,
+        chain: earlier.map_or_else(|| hash(message.user, message.key), |of| of.chain),
     })
 }
 
@@ -151,6 +153,7 @@ fn link(
         root: lineage.root.clone(),
         author,
         letter: None,
+        chain: lineage.chain,
     };
     if link.family_size(read)? >= DESCENDANTS_MAX {
         return Err(too_many(&format!(

@@ -40,7 +40,7 @@ pub mod index;
 pub mod jobs;
 pub mod lists;
 pub mod notify;
-mod numbers;
+pub mod numbers;
 pub mod options;
 pub mod pending;
 pub mod records;

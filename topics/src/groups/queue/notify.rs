@@ -1,5 +1,7 @@
 //! Sends signals to the messages of a key, and cancels them. Both follow the key's chains.
 
+use std::collections::BTreeSet;
+
 use storage::check::{Fields, under};
 use storage::keys::queues::{Part, numbered, part_prefix};
 use storage::{Batch, Read, keys, purges};
@@ -16,7 +18,7 @@ use super::index::Index;
 use super::numbers::chain_of;
 use super::records::{Item, List, Place, Status};
 use super::{cancel, options};
-use crate::groups::children::links;
+use crate::groups::children::links::{self, Link};
 use crate::groups::failure::{CommandFailure, into_result};
 use crate::groups::record::{self, Cursor};
 use crate::groups::steps::commands::{check_name, check_size};
@@ -73,6 +75,9 @@ pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Resu
 /// Returns true if all messages that a cancel would reach are cancelled already.
 pub fn is_redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<bool> {
     for search in search(read, command, false)? {
+        if !search.families.is_empty() {
+            return Ok(false);
+        }
         for found in &search.found {
             let place = (command.topic_id, search.group.as_str(), found.partition);
             if !item_at(read, place, found.offset)?.is_cancelled() {
@@ -116,6 +121,8 @@ pub(super) struct Search {
     pub group: String,
     pub options: GroupOptions,
     pub found: Vec<Found>,
+    /// For a cancel, one unfinished descendant of each job of the key, which may have ended.
+    families: Vec<Link>,
     /// Number of the messages that were read.
     messages: usize,
     /// Their size, in bytes.
@@ -136,7 +143,7 @@ pub(super) struct Found {
 }
 
 pub(super) fn count(groups: &[Search]) -> types::Result<u64> {
-    let count: u64 = groups.iter().map(|group| group.found.len() as u64).sum();
+    let count: u64 = groups.iter().map(Search::count).sum();
     if count == 0 && groups.iter().any(|group| group.is_cut_off) {
         let message = "too many messages of others wait under this key to search for one that the \
                        caller reaches; try again when the group has caught up";
@@ -172,6 +179,7 @@ pub(super) fn search(
             group,
             options,
             found: Vec::new(),
+            families: Vec::new(),
             messages: 0,
             bytes: 0,
             is_cut_off: false,
@@ -194,6 +202,41 @@ pub(super) fn search(
 }
 
 impl Search {
+    /// Returns the number of jobs that were found, or whose descendants were.
+    fn count(&self) -> u64 {
+        let found = self.found.iter().map(|of| (of.partition, of.offset));
+        let roots = self
+            .families
+            .iter()
+            .map(|of| (of.root.partition, of.root.offset));
+        found.chain(roots).collect::<BTreeSet<_>>().len() as u64
+    }
+
+    /// Adds the families of a chain that a cancel reaches, the newest first. Each descendant counts
+    /// towards the limits like a message.
+    fn add_families(
+        &mut self,
+        read: &dyn Read,
+        command: &Notify,
+        (partition, chain): (PartitionId, u64),
+    ) -> storage::Result<()> {
+        let place = (command.topic_id, self.group.as_str(), partition);
+        let (mut end, mut members, mut passed) = (Offset::MAX, 0, 0);
+        while members + passed < NOTIFY_READ_MAX as u64
+            && (passed < NOTIFY_PASSED_MAX as u64 || !command.needs_user_signals)
+            && let Some(link) = links::last_family(read, place, chain, end)?
+        {
+            end = link.root.offset;
+            if command.user.as_ref().is_none_or(|of| *of == link.author) {
+                members += link.family_size(read)?;
+                self.families.push(link);
+            } else {
+                passed += 1;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the messages that the command reaches in the chain of an owner, if there is one.
     /// For a signal, these are the first one, and the first that waits for `preferred`.
     fn walk(
@@ -208,6 +251,9 @@ impl Search {
             return Ok(());
         };
         let partition = partition_of(owner, &command.key, command.partitions);
+        if command.signal.is_none() {
+            self.add_families(read, command, (partition, number))?;
+        }
         let key = keys::topics::cursor(topic, &self.group, partition);
         let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
         self.is_behind |= cursor.next < cursor.kept_end;
@@ -336,13 +382,13 @@ fn cancel_found(
 ) -> storage::Result<()> {
     let mut descendants = Vec::new();
     for search in groups {
+        for link in &search.families {
+            descendants.extend(links::family_of(batch, link)?);
+        }
         for found in search.found.chunk_by(|a, b| a.partition == b.partition) {
             let place = (topic, search.group.as_str(), found[0].partition);
             let offsets = found.iter().map(|found| found.offset);
-            cancel::messages(batch, at, (place, &search.options), offsets.clone())?;
-            for offset in offsets {
-                descendants.extend(links::descendants(batch, place, offset)?);
-            }
+            cancel::messages(batch, at, (place, &search.options), offsets)?;
         }
     }
     cancel::children(batch, at, &descendants)

@@ -41,7 +41,7 @@ pub fn chain_of(options: &GroupOptions, (user, key): (&str, &str)) -> Option<u64
 
 /// Returns the number of a lane or chain. The hash is cryptographic, so that no user can choose a
 /// key whose messages delay those of another user. It must never change.
-fn hash(user: &str, key: &str) -> u64 {
+pub fn hash(user: &str, key: &str) -> u64 {
     // UTF-8 never contains 0xff.
     let hasher = Sha256::new_with_prefix(user).chain_update([0xff]);
     let digest = hasher.chain_update(key).finalize();

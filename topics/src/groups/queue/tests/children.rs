@@ -148,6 +148,32 @@ fn a_cancel_reaches_descendants_below_finished_children_and_beyond_the_index() {
 }
 
 #[test]
+fn a_cancel_reaches_the_children_of_the_jobs_of_its_key_that_have_ended() {
+    let mut queue = Queue::new(1, &with_dead_letters());
+    for writer in ["ann", "ann", "bob"] {
+        queue.write("", writer, b"x");
+    }
+    for is_rejected in [true, false, false] {
+        let parent = queue.claim(1).unwrap();
+        queue.spawn(&parent, "a").unwrap();
+        queue.claim(1).unwrap();
+        match is_rejected {
+            true => queue.nack(reject(&parent)).unwrap(),
+            false => queue.ack(of(&parent)).unwrap(),
+        };
+    }
+    assert_eq!(queue.notify(cancel()), Ok(2));
+    assert_eq!(queue.notify(cancel()), Ok(0));
+    let cancelled = groups::cancelled(&*queue.world.snapshot(), TOPIC, GROUP).unwrap();
+    assert_eq!(
+        cancelled.iter().map(|of| of.offset).collect::<Vec<_>>(),
+        [3, 4]
+    );
+    queue.redrive_letter(0);
+    assert_eq!(queue.resume(&["a"]), "cancelled");
+}
+
+#[test]
 fn a_cancelled_job_appends_no_child() {
     let (mut queue, parent) = family(&[]);
     queue.notify(cancel()).unwrap();

@@ -28,7 +28,7 @@ enum Step {
     Tend,
     Redrive,
     Retain(u64),
-    Arrange(GroupOptions),
+    Arrange(Box<GroupOptions>),
     Restore,
 }
 
@@ -79,7 +79,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => Just(Step::Tend),
         2 => Just(Step::Redrive),
         1 => (1..6_u64).prop_map(Step::Retain),
-        2 => options().prop_map(Step::Arrange),
+        2 => options().prop_map(|options| Step::Arrange(Box::new(options))),
         1 => Just(Step::Restore),
     ]
 }
@@ -136,7 +136,7 @@ impl Machine {
             }
             Step::Arrange(options) => {
                 self.queue.arrange(&options);
-                self.model.arrange(options);
+                self.model.arrange(*options);
                 self.model.passed_by.clear();
                 self.model.tend(now);
             }

@@ -13,7 +13,7 @@ use types::command::{Change, CommandKind, CompareDigest, Entry, Envelope, Staged
 use types::ids::{LogIndex, WallTimeUs};
 use types::outcome::Outcome;
 
-use crate::limits::APPLY_RUN_MAX_BYTES;
+use crate::limits::{APPLY_MEMORY_MAX_BYTES, APPLY_RUN_MAX_BYTES};
 
 pub(crate) use self::needs::ArchiverNeeds;
 use crate::applied::AppliedState;
@@ -179,11 +179,21 @@ impl Replay {
                 is_complete = true;
                 break;
             }
+            // A small entry can change many postings.
+            if batch.size_bytes() > APPLY_MEMORY_MAX_BYTES {
+                self.write_early(&mut batch)?;
+            }
         }
         self.applied.digest = batch.digest();
         batch.put(meta::applied(), self.applied.encode());
         self.engine.write(&batch.into_ops(), Durability::Flushed)?;
         Ok(is_complete)
+    }
+
+    fn write_early(&self, batch: &mut Batch) -> storage::Result<()> {
+        self.engine.write(&batch.take_ops(), Durability::Flushed)?;
+        batch.rebase(self.engine.snapshot());
+        Ok(())
     }
 
     /// Applies the next entry. Returns false if its time is after `until`.
@@ -203,11 +213,7 @@ impl Replay {
                     return Ok(false);
                 }
                 self.leave_out(index, &mut entry);
-                let mut write_early = |batch: &mut Batch| {
-                    self.engine.write(&batch.take_ops(), Durability::Flushed)?;
-                    batch.rebase(self.engine.snapshot());
-                    Ok(())
-                };
+                let mut write_early = |batch: &mut Batch| self.write_early(batch);
                 let members = self.applied.members();
                 let outcomes =
                     apply::apply_entry_writing(batch, index, &entry, &members, &mut write_early)?;

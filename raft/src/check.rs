@@ -44,7 +44,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
         | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse
-        | Child => {
+        | Child | Search | Posting | Pending => {
             return None;
         }
     })

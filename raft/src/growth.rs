@@ -31,6 +31,7 @@ pub fn grows(envelope: &Envelope) -> bool {
         CommandKind::Publish(_)
         | CommandKind::Redrive(_)
         | CommandKind::StoreStep(_)
+        | CommandKind::CatchUp(_)
         | CommandKind::Spawn(_) => true,
         CommandKind::Notify(notify) => notify.signal.is_some(),
         _ => false,
@@ -45,7 +46,9 @@ fn write_grows(write: &Write, absent: &BTreeSet<&[u8]>) -> bool {
     let puts = write.changes.iter().filter(|change| change.after.is_some());
     puts.into_iter()
         .any(|Change { key, .. }| match Kind::of(key) {
-            Some(Kind::Row | Kind::Index | Kind::UniqueIndex | Kind::FileUse) => true,
+            Some(Kind::Row | Kind::Index | Kind::UniqueIndex | Kind::Search | Kind::FileUse) => {
+                true
+            }
             Some(
                 Kind::Namespace
                 | Kind::TableName

@@ -25,6 +25,9 @@ pub const APPLY_BACKLOG_MAX_BYTES: u64 = 128 * MIB as u64;
 pub const APPLY_RUN_MAX_ENTRIES: usize = 1_000;
 /// Maximum size of the entries that apply processes in one run.
 pub const APPLY_RUN_MAX_BYTES: usize = 4 * MIB;
+/// Size of the postings that one log entry changes with its rows. Beyond: further rows are pending
+/// until the leader catches up. A new value needs a new version of apply.
+pub const ENTRY_POSTINGS_BYTES: usize = 8 * MIB;
 /// Size of the changes of a staged Envelope that apply keeps in memory. Beyond: it writes them to
 /// the state, where readers do not see them before the end of the run.
 ///

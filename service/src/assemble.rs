@@ -90,7 +90,7 @@ pub fn assemble(
         consensus.clone(),
         accounts.clone(),
         catalog.clone(),
-        planner,
+        Arc::clone(&planner),
         metrics.clone(),
     );
     let of_disk = consensus.clone();
@@ -120,7 +120,7 @@ pub fn assemble(
         &sql.threads(),
     );
     let has_providers = !settings.providers.is_empty();
-    let cluster = ClusterService::new(consensus.clone(), catalog.clone(), has_providers);
+    let cluster = ClusterService::new(consensus.clone(), catalog.clone(), planner, has_providers);
     let auth = AuthService::new(
         consensus.clone(),
         accounts.clone(),

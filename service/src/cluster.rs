@@ -4,10 +4,11 @@ mod progress;
 mod readable;
 mod report;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft::{MembershipError, Raft};
-use sql::Catalog;
+use sql::{Catalog, Planner};
 use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
@@ -32,6 +33,7 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
 pub struct ClusterService {
     consensus: Consensus,
     catalog: Catalog,
+    planner: Arc<Planner>,
     /// True if this node accepts the tokens of an identity provider.
     has_providers: bool,
 }
@@ -159,10 +161,12 @@ impl Handler for Doctor {
             log_index: record.log_index,
             bytes: record.bytes,
         });
+        let unfilled = service.planner.unfilled_indexes(&view.state);
         let mut body = Diagnosis {
             findings,
             last_backup,
             provider_tables: None,
+            unfilled_indexes: service.consensus.planned(unfilled)?,
         };
         if service.has_providers {
             let tables = readable::tables(&*view.state, &service.catalog);
@@ -392,10 +396,16 @@ impl Request for MemberInPath {
 
 impl ClusterService {
     /// Creates a service that uses this node's raft.
-    pub fn new(consensus: Consensus, catalog: Catalog, has_providers: bool) -> ClusterService {
+    pub fn new(
+        consensus: Consensus,
+        catalog: Catalog,
+        planner: Arc<Planner>,
+        has_providers: bool,
+    ) -> ClusterService {
         ClusterService {
             consensus,
             catalog,
+            planner,
             has_providers,
         }
     }

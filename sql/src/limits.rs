@@ -34,6 +34,14 @@ pub const TRANSACTION_MAX_BYTES: usize = 1024 * MIB;
 /// `ROWS_PER_STATEMENT_MAX`. Also the part of a transaction in which statements such as ACK can
 /// be, since apply must be able to undo everything before them. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const PLAN_MAX_BYTES: usize = 64 * MIB;
+/// The entries of indexes of texts and vectors do not count towards these two limits. They can have
+/// this multiple of each for themselves. Beyond: the same errors.
+pub const SEARCH_BYTES_FACTOR: usize = 4;
+/// Number of rows whose indexed texts are computed together. The largest results must fit into
+/// `FUNCTION_RESULT_MAX_BYTES`.
+pub const SEARCHED_ROWS_AT_ONCE: usize = 16;
+/// Size of the postings after which one step for pending rows ends.
+pub const CATCH_UP_BYTES: u32 = 2 << 20;
 /// Maximum number of rows that one round of a large UPDATE or DELETE changes.
 pub const ROUND_ROWS: usize = 4_096;
 /// Size of the stored rows after which a round of a large UPDATE or DELETE ends.

@@ -20,6 +20,7 @@ mod pairs;
 pub mod parts;
 pub mod purges;
 pub mod rocks;
+pub mod search;
 pub mod user_bytes;
 
 pub use batch::{Batch, Savepoint};

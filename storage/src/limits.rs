@@ -47,3 +47,13 @@ pub const STORAGE_INFO_LOG_BYTES: usize = 16 * MIB;
 
 /// The part of a record's key that a violation shows. Beyond: it is cut off.
 pub const CHECK_KEY_MAX_BYTES: usize = 64;
+
+/// Longest lexeme in the index of a text. Beyond: it is cut off, and the row decides. This is a part
+/// of the disk format.
+pub const POSTING_LEXEME_MAX_BYTES: usize = 64;
+/// Longest key of an entry, which each of its postings repeats. Beyond: every search reads the row.
+/// This is a part of the disk format.
+pub const POSTING_KEY_MAX_BYTES: usize = 512;
+/// Size of the postings of one row in one index. Beyond: every search reads the row. This is a part
+/// of the disk format.
+pub const ROW_POSTINGS_MAX_BYTES: usize = 8 * MIB;

@@ -7,7 +7,8 @@ use types::{Error, ErrorCode};
 use crate::check::{Fields, versioned, violation};
 use crate::engine::Read;
 use crate::error::Result;
-use crate::keys::{Kind, meta, rows, user_bytes as keys};
+use crate::keys::{Kind, meta, user_bytes as keys};
+use crate::search;
 
 /// The cursor after everything has been counted. It is above all keys.
 pub const ALL_COUNTED: &[u8] = &[0xff];
@@ -80,27 +81,59 @@ pub fn number(value: &[u8]) -> Result<u64> {
     Ok(u64::from_be_bytes(bytes))
 }
 
-/// Returns the storage id and the user in a key of [`keys::of_table`].
+/// Returns the storage id and the user in a key of [`keys::of_table`] or [`keys::of_index`].
 pub fn split_count(key: &[u8]) -> Result<(TableId, String)> {
     let mut fields = Fields::of(key);
     fields.byte()?;
-    Ok((fields.u32()?, fields.owner()?.unwrap_or_default()))
-}
-
-/// Returns the bytes that a row counts for: its key, its stored value and its files. `row` lacks
-/// its version. The result must never change, because the counts are sums of it.
-pub fn row_size(key: &[u8], row: &[u8]) -> u64 {
-    let files = types::row::file_bytes(row).unwrap_or_default();
-    files.saturating_add((key.len() + Version::LEN + row.len()) as u64)
-}
-
-/// Returns the storage id and the owner of a row, or `None` for other keys and SHARED rows.
-pub fn owner_of(key: &[u8]) -> Option<(TableId, String)> {
-    if Kind::of(key) != Some(Kind::Row) {
-        return None;
+    let table = fields.u32()?;
+    if key.starts_with(&keys::indexes_prefix()) {
+        fields.u32()?;
     }
-    let (table, owner, _) = rows::split_row(key).ok()?;
-    Some((table, owner?))
+    Ok((table, fields.owner()?.unwrap_or_default()))
+}
+
+/// The kinds of records that tables have for their owners, and that count.
+pub const COUNTED: [Kind; 2] = [Kind::Row, Kind::Search];
+
+/// Splits off the part of a [`COUNTED`] key that ends with its owner. Also returns the owner.
+pub fn split_owner(key: &[u8]) -> Option<(&[u8], Option<String>)> {
+    let kind = Kind::of(key).filter(|kind| COUNTED.contains(kind))?;
+    let mut fields = Fields::of(key);
+    fields.u32().ok()?;
+    if kind == Kind::Search {
+        fields.u32().ok()?;
+    }
+    let owner = fields.owner().ok()?;
+    Some((&key[..key.len() - fields.rest().len()], owner))
+}
+
+/// Returns the prefix of the counts of the [`COUNTED`] keys with this prefix, which must end with
+/// their owner or before.
+pub fn counts_of(prefix: &[u8]) -> Vec<u8> {
+    let part = match Kind::of(prefix) {
+        Some(Kind::Search) => keys::indexes_prefix(),
+        _ => keys::tables_prefix(),
+    };
+    [&part, Fields::of(prefix).rest()].concat()
+}
+
+/// The reverse of [`counts_of`]. Returns `None` for the keys of other counts.
+pub fn counted_by(count: &[u8]) -> Option<Vec<u8>> {
+    COUNTED.into_iter().find_map(|kind| {
+        let fields = count.strip_prefix(&counts_of(&kind.prefix())[..])?;
+        Some([&kind.prefix(), fields].concat())
+    })
+}
+
+/// Returns the bytes that a [`COUNTED`] record counts for: its key, its stored value, and its files
+/// or postings. `value` lacks its version. The result must never change, because the counts are sums
+/// of it.
+pub fn record_size(key: &[u8], value: &[u8]) -> u64 {
+    if Kind::of(key) == Some(Kind::Search) {
+        return search::size(key, value) as u64;
+    }
+    let files = types::row::file_bytes(value).unwrap_or_default();
+    files.saturating_add((key.len() + Version::LEN + value.len()) as u64)
 }
 
 /// Returns the owner and the size of the file with this record, which lacks its version.

@@ -218,6 +218,10 @@ pub struct Diagnosis {
     /// out if this node has no provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider_tables: Option<Vec<ReadableTable>>,
+    /// The indexes of texts or vectors that queries do not use until `REINDEX INDEX` fills them,
+    /// with their names as SQL. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfilled_indexes: Vec<String>,
 }
 
 /// A table that all users can read.

@@ -6,6 +6,8 @@ use types::ids::{LeaseTimeMs, LogIndex, Version, WallTimeUs};
 
 use crate::clock::Stamps;
 
+use crate::limits::ENTRY_POSTINGS_BYTES;
+
 /// The entry that is being applied, and the number of its next change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryContext {
@@ -18,6 +20,8 @@ pub(super) struct EntryContext {
     pub has_swept: bool,
     /// True in the first envelope of the entry.
     pub is_first_envelope: bool,
+    /// Size of the postings that the entry may still change.
+    pub posting_bytes: usize,
     /// Number of the next change or command in the entry. Those of rejected envelopes count too.
     ordinal: u32,
 }
@@ -31,6 +35,7 @@ impl EntryContext {
             wall_time: entry.wall_time,
             has_swept: false,
             is_first_envelope: true,
+            posting_bytes: ENTRY_POSTINGS_BYTES,
             ordinal: 0,
         }
     }

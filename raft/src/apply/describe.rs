@@ -136,6 +136,7 @@ fn name_and_topic(kind: &CommandKind) -> Option<(String, Option<TopicId>)> {
         Purge(of) => (format!("PURGE of user {:?}", of.user), None),
         JobStep(of) => (format!("step of job {}", of.job_id), None),
         RegisterNode(_) => ("new node".to_owned(), None),
+        CatchUp(_) => ("postings of pending rows".to_owned(), None),
         CountBytes(_) => ("count of bytes".to_owned(), None),
         Write(_) | RequireVersion(_) | AdvanceSequence(_) | CountMessages(_) | UseBytes(_)
         | Relay(_) | CompareDigest(_) => return None,

@@ -1,8 +1,8 @@
 //! The checks of apply and of the storage that do not depend on the state. The leader runs them
 //! before it proposes, so that a fault in a plan fails one request instead of all nodes.
 
-use storage::KeyRange;
 use storage::keys::Kind;
+use storage::{KeyRange, search};
 use types::command::{CommandKind, Envelope, ExpectationKind};
 
 use crate::error::ProposeError;
@@ -29,7 +29,9 @@ fn check(envelope: &Envelope) -> Result<(), String> {
                 check_range(&range.start, &range.end)?;
             }
             for change in &write.changes {
-                kind_of(&change.key)?;
+                if let (Kind::Search, Some(value)) = (kind_of(&change.key)?, &change.after) {
+                    search::Entry::of(&change.key, value).map_err(|error| error.to_string())?;
+                }
             }
         }
     }

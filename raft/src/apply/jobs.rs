@@ -1,7 +1,7 @@
 //! Applies the steps of background jobs.
 
 use storage::keys::{Kind, catalog};
-use storage::{Batch, Direction, Error, KeyRange, Read};
+use storage::{Batch, Direction, Error, KeyRange, Read, search};
 use topics::ApplyContext;
 use types::command::{BuiltEntry, JobStep};
 use types::ids::Version;
@@ -10,6 +10,7 @@ use types::{Error as Refusal, ErrorCode, Feature};
 
 use super::context::EntryContext;
 use super::starts_with_version;
+use super::user_bytes::Counter;
 use super::write::versioned;
 
 /// Adds the new index entries of a step, and stores the job's record. Skips the entries of rows
@@ -28,6 +29,7 @@ pub(super) fn step(
         true => vec![true; step.entries.len()],
         false => unchanged_rows(batch, &step.entries)?,
     };
+    let mut counter = Counter::open(batch)?;
     for (entry, is_unchanged) in step.entries.iter().zip(is_unchanged) {
         let at = context.next();
         if !is_unchanged {
@@ -36,7 +38,13 @@ pub(super) fn step(
         // The key of an entry contains the key of its row, except in a UNIQUE index.
         let replaces = Feature::ReplacedEntries.is_in(context.apply_version)
             && Kind::of(&entry.key) == Some(Kind::Index);
-        if !replaces && let Some(stored) = batch.get(&entry.key)? {
+        if Kind::of(&entry.key) == Some(Kind::Search) {
+            let (key, value) = (&entry.key[..], Some(&entry.primary_key[..]));
+            if let Some(counter) = &mut counter {
+                counter.change(batch, key, value)?;
+            }
+            search::follow(batch, at.version, (key, value), &mut context.posting_bytes)?;
+        } else if !replaces && let Some(stored) = batch.get(&entry.key)? {
             if primary_key(&stored)? != entry.primary_key {
                 let message = "another row has the same values in a UNIQUE index";
                 return Ok(Err(Refusal::new(ErrorCode::UniqueViolation, message)));
@@ -45,6 +53,9 @@ pub(super) fn step(
             continue;
         }
         put(batch, at, entry.key.to_vec(), &entry.primary_key);
+    }
+    if let Some(counter) = counter {
+        counter.finish(batch)?;
     }
     let at = context.next();
     put(batch, at, catalog::job(step.job_id), &step.record);

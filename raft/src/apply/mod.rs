@@ -43,7 +43,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use storage::{Batch, Direction, KeyRange, Read};
+use storage::{Batch, Direction, KeyRange, Read, search};
 use topics::message_limits::{self, Demand};
 use types::command::{
     APPLY_VERSION, Command, CommandKind, Entry, Envelope, Expectation, ExpectationKind,
@@ -422,6 +422,10 @@ fn run(
         JobStep(step) => jobs::step(batch, context, step)?,
         AdvanceSequence(advance) => Ok(sequences::advance(batch, context.next(), advance)?),
         UseBytes(used) => Ok(user_bytes::use_bytes(batch, used)?),
+        CatchUp(step) => {
+            search::catch_up(batch, context.next().version, step.bytes as usize)?;
+            Ok(CommandResult::Done)
+        }
         CountBytes(step) => Ok(user_bytes::count_next(batch, *step)?),
         // This command does not change the state. The state machine compares the digests.
         CompareDigest(_) => Ok(CommandResult::Done),

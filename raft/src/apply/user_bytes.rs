@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use storage::keys::{Kind, rows, user_bytes as keys};
+use storage::check::Fields;
+use storage::keys::{Kind, user_bytes as keys};
 use storage::user_bytes::{
-    ALL_COUNTED, count, cursor, exceeded, number, owned_file, owner_of, row_size, split_count,
+    ALL_COUNTED, count, counts_of, cursor, exceeded, number, owned_file, record_size, split_count,
+    split_owner,
 };
 use storage::{Batch, Direction, KeyRange, Read, Result};
 use types::command::{Command, CommandKind, CountBytes, UseBytes};
-use types::ids::{TableId, Version};
+use types::ids::Version;
 use types::outcome::{CommandResult, Rejection};
 
 /// Changes of counts, by the keys of the counts.
@@ -19,8 +21,8 @@ use types::outcome::{CommandResult, Rejection};
 struct Deltas(BTreeMap<Vec<u8>, i128>);
 
 impl Deltas {
-    fn add_rows(&mut self, table: TableId, user: &str, bytes: i128) {
-        *self.0.entry(keys::of_table(table, user)).or_default() += bytes;
+    fn add_rows(&mut self, count: Vec<u8>, user: &str, bytes: i128) {
+        *self.0.entry(count).or_default() += bytes;
         *self.0.entry(keys::total(user)).or_default() += bytes;
     }
 
@@ -31,8 +33,12 @@ impl Deltas {
 
     /// Same as [`Deltas::add`], for a value without its version.
     fn add_value(&mut self, key: &[u8], value: &[u8], sign: i128) {
-        if let Some((table, owner)) = owner_of(key) {
-            self.add_rows(table, &owner, sign * i128::from(row_size(key, value)));
+        if let Some((prefix, Some(owner))) = split_owner(key) {
+            self.add_rows(
+                counts_of(prefix),
+                &owner,
+                sign * i128::from(record_size(key, value)),
+            );
         } else if Kind::of(key) == Some(Kind::File)
             && let Some((owner, size)) = owned_file(value)
         {
@@ -67,7 +73,8 @@ impl Counter {
 
     /// Follows a change. `after` is the new value, without a version.
     pub fn change(&mut self, read: &dyn Read, key: &[u8], after: Option<&[u8]>) -> Result<()> {
-        if *key < *self.cursor && (Kind::of(key) == Some(Kind::File) || owner_of(key).is_some()) {
+        let has_owner = matches!(split_owner(key), Some((_, Some(_))));
+        if *key < *self.cursor && (Kind::of(key) == Some(Kind::File) || has_owner) {
             if let Some(before) = read.get(key)? {
                 self.deltas.add(key, &before, -1);
             }
@@ -80,15 +87,19 @@ impl Counter {
 
     /// Follows the deletion of a range. Reads no rows if these are all of a table or of an owner.
     pub fn range(&self, batch: &mut Batch, range: &KeyRange) -> Result<()> {
-        if !matches!(Kind::of(&range.start), Some(Kind::Row | Kind::File)) {
+        if !matches!(
+            Kind::of(&range.start),
+            Some(Kind::Row | Kind::File | Kind::Search)
+        ) {
             return Ok(());
         }
         let mut deltas = Deltas::default();
-        if let Some(counts) = counts_of(range) {
+        if is_whole(range) {
+            let counts = counts_of(&range.start);
             for pair in batch.scan(&KeyRange::prefix(&counts), Direction::Forward) {
                 let (key, bytes) = pair?;
-                let (table, user) = split_count(&key)?;
-                deltas.add_rows(table, &user, -i128::from(number(&bytes)?));
+                let (_, user) = split_count(&key)?;
+                deltas.add_rows(key, &user, -i128::from(number(&bytes)?));
             }
         } else {
             for pair in batch.scan(range, Direction::Forward) {
@@ -111,17 +122,14 @@ impl Counter {
     }
 }
 
-/// Returns the prefix of the counts of a range that has all rows of a table or of an owner.
-fn counts_of(range: &KeyRange) -> Option<Vec<u8>> {
-    let table = rows::storage_id(&range.start)?;
-    let (prefix, counts) = match owner_of(&range.start) {
-        Some((_, owner)) => (
-            rows::owner_prefix(table, Some(&owner)),
-            keys::of_table(table, &owner),
-        ),
-        None => (rows::table_prefix(table), keys::table_prefix(table)),
+/// Returns true if a range has all rows or entries of a table, of an index or of an owner.
+fn is_whole(range: &KeyRange) -> bool {
+    let start = &range.start[..];
+    let ends_with_field = match (Kind::of(start), Fields::of(start).rest().len()) {
+        (Some(Kind::Row), 4) | (Some(Kind::Search), 4 | 8) => true,
+        _ => matches!(split_owner(start), Some((prefix, Some(_))) if prefix == start),
     };
-    (*range == KeyRange::prefix(&prefix)).then_some(counts)
+    ends_with_field && *range == KeyRange::prefix(start)
 }
 
 /// Counts the files and rows after the cursor, and moves it. Skips SHARED tables.
@@ -130,7 +138,7 @@ pub(super) fn count_next(batch: &mut Batch, step: CountBytes) -> Result<CommandR
         return Ok(CommandResult::Done);
     };
     let (mut deltas, mut records, mut bytes) = (Deltas::default(), 0, 0);
-    'step: for kind in [Kind::File, Kind::Row] {
+    'step: for kind in [Kind::File, Kind::Row, Kind::Search] {
         let mut range = KeyRange::prefix(&kind.prefix());
         range.start = range.start.max(next.clone());
         'table: while !range.is_empty() {
@@ -141,8 +149,8 @@ pub(super) fn count_next(batch: &mut Batch, step: CountBytes) -> Result<CommandR
                     break 'step;
                 }
                 (records, bytes) = (records + 1, bytes + key.len() + stored.len());
-                if let Ok((table, None, _)) = rows::split_row(&key) {
-                    let shared = KeyRange::prefix(&rows::owner_prefix(table, None));
+                if let Some((prefix, None)) = split_owner(&key) {
+                    let shared = KeyRange::prefix(prefix);
                     range.start = shared.end.unwrap_or_else(|| ALL_COUNTED.to_vec());
                     continue 'table;
                 }
@@ -150,7 +158,7 @@ pub(super) fn count_next(batch: &mut Batch, step: CountBytes) -> Result<CommandR
             }
             break;
         }
-        if kind == Kind::Row {
+        if kind == Kind::Search {
             next = ALL_COUNTED.to_vec();
         }
     }
@@ -165,9 +173,10 @@ pub(super) fn use_bytes(batch: &mut Batch, used: &UseBytes) -> Result<CommandRes
         && cursor(batch)?.is_some()
     {
         // Rows that are older than the first limit were never added.
-        let counted = i128::from(count(batch, &keys::of_table(table, &used.user))?);
+        let key = keys::of_table(table, &used.user);
+        let counted = i128::from(count(batch, &key)?);
         let mut deltas = Deltas::default();
-        deltas.add_rows(table, &used.user, i128::from(used.growth).max(-counted));
+        deltas.add_rows(key, &used.user, i128::from(used.growth).max(-counted));
         deltas.store(batch)?;
     }
     Ok(CommandResult::Done)

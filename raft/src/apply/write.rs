@@ -2,7 +2,7 @@
 
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, meta, rows};
-use storage::{Batch, Direction, KeyRange, Read, file_uses};
+use storage::{Batch, Direction, KeyRange, Read, file_uses, search};
 use topics::changes::Recorder;
 use types::Feature;
 use types::command::{Change, Publish, Write};
@@ -39,6 +39,15 @@ pub(super) fn run(
         }
         if Feature::ScheduledRanges.is_in(context.apply_version) {
             delete_due_times(batch, &range)?;
+        }
+        for beside in search::ranges_beside(&range) {
+            let first = batch.scan(&beside, Direction::Forward).next();
+            if first.transpose()?.is_some() {
+                if let Some(counter) = &counter {
+                    counter.range(batch, &beside)?;
+                }
+                batch.delete_range(beside);
+            }
         }
         batch.delete_range(range);
     }
@@ -128,6 +137,10 @@ fn apply_change(
     appended: &mut Vec<AppendedRange>,
 ) -> storage::Result<()> {
     let at = context.next();
+    if Kind::of(&change.key) == Some(Kind::Search) {
+        let entry = (&change.key[..], change.after.as_deref());
+        search::follow(batch, at.version, entry, &mut context.posting_bytes)?;
+    }
     let after = change.after.as_ref();
     let after = after.map(|value| versioned(at.version, value));
     if let Some(recorder) = recorder {

@@ -18,6 +18,7 @@ use super::recent::RequestId;
 use super::store::StateStore;
 use crate::applied::AppliedState;
 use crate::apply::{self, ApplyFailure, WriteEarly};
+use crate::limits::APPLY_MEMORY_MAX_BYTES;
 use crate::snapshot::{SnapshotDir, SnapshotError};
 use crate::type_config::{
     LogEntry, LogId, Outcomes, Payload, SnapshotMeta, StoredMembership, TypeConfig,
@@ -115,6 +116,18 @@ impl Machine {
 
     /// Applies a run of entries in one batch, and sends the outcomes once the batch is written.
     fn apply(&mut self, run: Vec<CommittedEntry>) -> Result<(), StateMachineError> {
+        let mut run = run.into_iter();
+        while run.len() > 0 {
+            self.apply_batch(&mut run)?;
+        }
+        Ok(())
+    }
+
+    /// Applies entries until the batch is large. A small entry can change many postings.
+    fn apply_batch(
+        &mut self,
+        run: &mut std::vec::IntoIter<CommittedEntry>,
+    ) -> Result<(), StateMachineError> {
         let started = Instant::now();
         let entries = run.len();
         let (_, state) = self.store.snapshot();
@@ -126,7 +139,9 @@ impl Machine {
         let mut requests = Vec::new();
         let store = Arc::clone(&self.store);
         let mut early = None;
-        for (entry, responder) in run {
+        while batch.size_bytes() <= APPLY_MEMORY_MAX_BYTES
+            && let Some((entry, responder)) = run.next()
+        {
             let index = entry.log_id.index;
             let mut write_early = |batch: &mut Batch| store.write_early(&mut early, batch);
             let outcomes = self.apply_entry(&mut batch, entry, &mut requests, &mut write_early)?;
@@ -145,7 +160,8 @@ impl Machine {
         for (responder, outcomes) in responses {
             responder.send(outcomes);
         }
-        self.counters.count_run(entries, started.elapsed());
+        self.counters
+            .count_run(entries - run.len(), started.elapsed());
         Ok(())
     }
 

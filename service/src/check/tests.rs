@@ -166,6 +166,17 @@ fn rows_that_violate_their_definition_are_reported() {
 }
 
 #[test]
+fn a_posting_without_its_lexeme_is_reported() {
+    let sound = rich_state();
+    let (key, version) = records(&*sound, Kind::Posting).remove(0);
+    let found = after(&sound, |batch| batch.put([key, vec![1]].concat(), version));
+    assert!(
+        matches!(&found[..], [only] if only.starts_with("Posting")),
+        "{found:#?}"
+    );
+}
+
+#[test]
 fn a_trigger_whose_copy_differs_from_its_function_is_reported() {
     let sound = rich_state();
     let found = after(&sound, |batch| {

@@ -15,12 +15,14 @@ use sql::{
 };
 use storage::keys::{Kind, meta, topics as topic_keys};
 use storage::memory::MemoryEngine;
+use storage::user_bytes::{ALL_COUNTED, cursor};
 use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Snapshot};
 use topics::ApplyContext;
 use types::ErrorCode;
 use types::cell::to_text;
 use types::command::{
-    APPLY_VERSION, Ack, Claim, Command, CommandKind, Entry, Envelope, Expectation, Position,
+    APPLY_VERSION, Ack, Claim, Command, CommandKind, CountBytes, Entry, Envelope, Expectation,
+    Position,
 };
 use types::file::{FileId, FileRecord};
 use types::ids::{JobId, LeaseTimeMs, LogIndex, Version, WallTimeUs};
@@ -30,7 +32,8 @@ use types::schema::{Namespace, Role, ScramVerifier, Topic};
 use types::state_time::StateTime;
 use types::steps::StepState;
 
-use super::script::{Action, Case};
+use super::reads::Reads;
+use super::script::{Action, Case, Step};
 use super::steps::{envelope, job_step, of_plan};
 use super::summary::content;
 use crate::inject::{ClusterFacts, Ids};
@@ -88,6 +91,8 @@ pub struct Database {
     apply_version: u32,
     /// The commits that nobody has taken yet, if they are wanted.
     pub commits: Option<Vec<Commit>>,
+    /// The keys that were read, if they are wanted.
+    pub reads: Option<Reads>,
     /// The message of the last error that a client has got.
     pub last_error: RefCell<String>,
 }
@@ -128,6 +133,7 @@ impl Database {
             clock_error: 0,
             apply_version: APPLY_VERSION,
             commits: None,
+            reads: None,
             last_error: RefCell::default(),
         }
     }
@@ -147,6 +153,7 @@ impl Database {
             lease: self.granted.clone(),
             granted: self.granted.clone(),
             commits: None,
+            reads: None,
             last_error: RefCell::default(),
             ..*self
         }
@@ -157,7 +164,10 @@ impl Database {
     }
 
     pub fn state(&self) -> Arc<dyn Snapshot> {
-        self.storage.snapshot()
+        match &self.reads {
+            Some(reads) => reads.of(self.storage.snapshot()),
+            None => self.storage.snapshot(),
+        }
     }
 
     pub fn planner(&self) -> &Planner {
@@ -207,13 +217,6 @@ impl Database {
         let planned = match case.action(self.lease()) {
             Action::Sql(statements) => match &statements[..] {
                 [Statement::Consume(consume)] => self.plan_consume(consume),
-                [query @ (Statement::Select(_) | Statement::Explain(..))] => {
-                    let rows = self.select(self.state(), &case.user, query);
-                    rows.map(|answer| Planned {
-                        answer,
-                        ..Planned::default()
-                    })
-                }
                 [Statement::Begin(_), inner @ .., Statement::Commit] => {
                     self.plan_sql(&case.user, inner, true, None)
                 }
@@ -252,7 +255,16 @@ impl Database {
             temporary: temporary.as_ref(),
             ..Session::new(user, Role::System, self.now())
         };
-        let Answer::Rows(result) = block_on(self.planner.read(state, query, &session, &[]))? else {
+        self.rows(state, &session, query)
+    }
+
+    fn rows(
+        &self,
+        state: Arc<dyn Snapshot>,
+        session: &Session<'_>,
+        query: &Statement,
+    ) -> sql::Result<String> {
+        let Answer::Rows(result) = block_on(self.planner.read(state, query, session, &[]))? else {
             panic!("a query returns rows");
         };
         let cells = result
@@ -340,6 +352,10 @@ impl Database {
                 copies: &copies,
                 ..session
             };
+            if matches!(statement, Statement::Select(_) | Statement::Explain(..)) {
+                planned.answer += &self.rows(Arc::clone(&state), &session, statement)?;
+                continue;
+            }
             let plan = self
                 .planner
                 .plan(Arc::clone(&state), statement, &session, &[], is_open);
@@ -409,6 +425,7 @@ impl Database {
                     .create_temporary_namespace(&*state, self.index, &case.user, now);
                 self.apply(of_plan(planned.unwrap().1))?;
             }
+            Action::CatchUp => self.catch_up()?,
             Action::Drain(group) => return self.drain(&group),
             Action::Sql(_) | Action::Step(_) => return self.commit(case, self.plan(case)?),
         }
@@ -471,6 +488,22 @@ impl Database {
     pub fn finish_jobs(&mut self) -> Checked<()> {
         let jobs = self.running_jobs().unwrap();
         jobs.into_iter().try_for_each(|job| self.finish_job(job))
+    }
+
+    fn catch_up(&mut self) -> Checked<()> {
+        for _ in 0..1_000 {
+            self.finish_jobs()?;
+            let is_counting = cursor(&*self.state())
+                .unwrap()
+                .is_some_and(|at| at != ALL_COUNTED);
+            let count = || envelope(Vec::new(), [CommandKind::CountBytes(CountBytes::STEP)]);
+            let repair = Step::Repair.plan(self).map_err(|fault| fault.to_string())?;
+            let Some(step) = repair.or(is_counting.then(count)) else {
+                return Ok(());
+            };
+            self.apply(step)?;
+        }
+        Err("the leader's work does not end".to_owned())
     }
 
     fn finish_job(&mut self, job: JobId) -> Checked<()> {
@@ -550,7 +583,7 @@ impl Database {
             wall_time: self.now(),
             envelopes: vec![envelope],
         };
-        let mut batch = Batch::new(self.state());
+        let mut batch = Batch::new(self.storage.snapshot());
         let outcomes = apply_entry(&mut batch, self.index, &entry, &BTreeSet::new());
         let outcome = outcomes
             .map_err(|fault| format!("apply stops: {fault}"))?

@@ -8,7 +8,9 @@
 
 mod database;
 mod groups;
+mod reads;
 mod script;
+mod search;
 mod sequences;
 mod steps;
 mod summary;

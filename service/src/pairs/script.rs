@@ -45,6 +45,8 @@ pub enum Action {
     Version(u32),
     /// Gives the user a namespace for temporary tables.
     Session,
+    /// Finishes all jobs and repairs, and the count of the bytes of users.
+    CatchUp,
 }
 
 /// A step that the leader takes in the background.
@@ -157,6 +159,7 @@ impl Case {
             Some(("clock", seconds)) => Action::Clock(seconds.parse().unwrap()),
             Some(("version", version)) => Action::Version(version.parse().unwrap()),
             None if command == "session" => Action::Session,
+            None if command == "catch_up" => Action::CatchUp,
             _ => Action::Step(Step::named(command)),
         }
     }

@@ -75,7 +75,7 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
         | Row | Index | UniqueIndex | RowTime | MessageLimit | Cron | CronTime | Queue
-        | ByteLimit => stored[Version::LEN..].to_vec(),
+        | ByteLimit | Search | Posting | Pending => stored[Version::LEN..].to_vec(),
         // A step counts the rows of its snapshot.
         Job => {
             let job: types::job::Job = serde_json::from_slice(&stored[Version::LEN..]).unwrap();

@@ -61,6 +61,9 @@ pub const WAYS_MAX: usize = 4;
 /// Maximum number of rows that a query reads in the order of a key to find its first rows. Beyond:
 /// it finds all other rows and sorts them.
 pub const FIRST_ROWS_MAX: usize = 20_000;
+/// Maximum depth of alternating `&` and `|` in a text search. Beyond: that part of the query does
+/// not narrow a scan.
+pub const SEARCH_DEPTH_MAX: usize = 16;
 /// Maximum number of rows of a join that each get their own range or limit. Beyond: the join looks
 /// up only equal values.
 pub const OUTER_ROWS_MAX: usize = 10_000;

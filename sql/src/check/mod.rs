@@ -40,6 +40,7 @@ pub fn state(planner: &Planner, read: &Arc<dyn Snapshot>) -> storage::Result<Vec
         };
         violations.extend(storage::check::each(&**read, kind, check)?);
     }
+    violations.extend(storage::search::check(&**read)?);
     Ok(violations)
 }
 
@@ -66,7 +67,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         TableVersion => tables::table_version,
         IndexName => tables::index_name,
         Row => rows::row,
-        Index | UniqueIndex => rows::index_entry,
+        Index | UniqueIndex | Search | Pending => rows::index_entry,
         RowTime => rows::row_time,
         Schedule => rows::schedule,
         Cron => cron::definition,
@@ -76,7 +77,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Meta | Node | NodeNonce | ChangeLog | Change | LastChange | Message | Tail | DeadLetter
         | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue
         | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Idempotency
-        | IdempotencyAge | Staged | Delivery | FileUse | Child => {
+        | IdempotencyAge | Staged | Delivery | FileUse | Child | Posting => {
             return None;
         }
     })

@@ -6,9 +6,9 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_query::{RowReader, StoredRow, row_key_of_entry};
 use storage::check::{Fields, versioned, violation};
-use storage::ensure;
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, meta, rows as keys};
+use storage::{ensure, search};
 use types::file::FileReference;
 use types::ids::{TableId, Version};
 use types::row::written_at;
@@ -147,11 +147,23 @@ pub(super) fn index_entry(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resul
     let Some((found, reader)) = table_of(state, storage)? else {
         return Ok(());
     };
-    let (table, is_unique) = (&*found.record, Kind::of(key) == Some(Kind::UniqueIndex));
+    let (table, is_pending) = (&*found.record, Kind::of(key) == Some(Kind::Pending));
+    let kind = if is_pending {
+        Some(Kind::Search)
+    } else {
+        Kind::of(key)
+    };
     let mut indexes = table.indexes.iter();
-    let number = indexes.position(|index| (index.id, index.unique) == (id, is_unique));
+    let number = indexes.position(|index| (index.id, Some(keys::index_kind(index))) == (id, kind));
     let missing = || violation(format!("{} has no index {id}", table.qualified_name()));
     let number = number.ok_or_else(missing)?;
+    if kind == Some(Kind::Search) {
+        search::Entry::of(key, versioned(stored)?.1)?;
+    }
+    // The row may be gone before its postings.
+    if is_pending {
+        return Ok(());
+    }
     let index = &table.indexes[number];
     let row_key = row_key_of_entry(table, key, stored)?;
     let missing = || violation(format!("index {} has an entry without a row", index.name));

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use sql_catalog::failure::Result;
 use storage::check::{Fields, under, versioned};
-use storage::keys::{Kind, rows, user_bytes as keys};
+use storage::keys::{Kind, user_bytes as keys};
 use storage::user_bytes::{
-    ALL_COUNTED, ByteLimit, count, cursor, number, owned_file, row_size, split_count,
+    ALL_COUNTED, ByteLimit, COUNTED, count, counted_by, counts_of, cursor, number, owned_file,
+    record_size, split_count, split_owner,
 };
 use storage::{Direction, KeyRange, Read, ensure};
 use types::temporary::is_temporary;
@@ -25,14 +26,16 @@ pub(super) fn record(state: &State<'_>, key: &[u8], value: &[u8]) -> Result<()> 
     let next = cursor(state.read)?.unwrap_or_default();
     ensure!(!next.is_empty(), "bytes are not being counted");
     if key == keys::cursor() {
-        let is_valid =
-            next == ALL_COUNTED || matches!(Kind::of(&next), Some(Kind::File | Kind::Row));
+        let is_valid = next == ALL_COUNTED
+            || matches!(Kind::of(&next), Some(Kind::File | Kind::Row | Kind::Search));
         ensure!(is_valid, "the cursor is damaged");
-        all_owners_have_counts(state.read, &next)?;
+        for kind in COUNTED {
+            all_owners_have_counts(state.read, kind, &next)?;
+        }
         return sums(state.read, &next);
     }
     let bytes = number(value)?;
-    if !key.starts_with(&keys::tables_prefix()) {
+    let Some(counted) = counted_by(key) else {
         // `sums` compares these.
         let mut fields = Fields::of(key);
         fields.byte()?;
@@ -40,17 +43,17 @@ pub(super) fn record(state: &State<'_>, key: &[u8], value: &[u8]) -> Result<()> 
         let is_known = key == keys::total(&user) || key == keys::files(&user);
         ensure!(is_known, "the record is unknown");
         return Ok(());
-    }
-    let (id, user) = split_count(key)?;
+    };
+    let (id, _) = split_count(key)?;
     let storage = state.storages.get(&id);
     ensure!(storage.is_some(), "no table has the storage id {id}");
     // The count of a temporary table lacks the rows that are older than the first limit.
     let may_be_temporary = !matches!(storage, Some(Storage::Current(id)) if !is_temporary(*id));
     let mut found = 0_u64;
-    for pair in under(state.read, &rows::owner_prefix(id, Some(&user))) {
+    for pair in under(state.read, &counted) {
         let (key, stored) = pair?;
         if key < next {
-            found = found.saturating_add(row_size(&key, versioned(&stored)?.1));
+            found = found.saturating_add(record_size(&key, versioned(&stored)?.1));
         }
     }
     ensure!(
@@ -60,18 +63,21 @@ pub(super) fn record(state: &State<'_>, key: &[u8], value: &[u8]) -> Result<()> 
     Ok(())
 }
 
-/// Checks the first row of each owner before `next`.
-fn all_owners_have_counts(read: &dyn Read, next: &[u8]) -> Result<()> {
-    let mut range = KeyRange::prefix(&Kind::Row.prefix());
+/// Checks the first row or entry of each owner before `next`.
+fn all_owners_have_counts(read: &dyn Read, kind: Kind, next: &[u8]) -> Result<()> {
+    let mut range = KeyRange::prefix(&kind.prefix());
     while let Some((key, _)) = read.scan(&range, Direction::Forward).next().transpose()? {
-        let (true, Ok((id, owner, _))) = (*key < *next, rows::split_row(&key)) else {
+        let (true, Some((prefix, owner))) = (*key < *next, split_owner(&key)) else {
             break;
         };
         if let Some(owner) = &owner {
-            let is_counted = count(read, &keys::of_table(id, owner))? > 0;
+            let (id, is_counted) = (
+                Fields::of(&key).u32()?,
+                count(read, &counts_of(prefix))? > 0,
+            );
             ensure!(is_counted, "the rows of {owner} in {id} have no count");
         }
-        let after = KeyRange::prefix(&rows::owner_prefix(id, owner.as_deref())).end;
+        let after = KeyRange::prefix(prefix).end;
         let Some(after) = after else { break };
         range.start = after;
     }
@@ -96,7 +102,7 @@ fn sums(read: &dyn Read, next: &[u8]) -> Result<()> {
     let mut stored = BTreeMap::new();
     for pair in under(read, &Kind::UserBytes.prefix()) {
         let (key, value) = pair?;
-        if key.starts_with(&keys::tables_prefix()) {
+        if counted_by(&key).is_some() {
             add(keys::total(&split_count(&key)?.1), number(&value)?);
         } else if key != keys::cursor() {
             stored.insert(key, number(&value)?);

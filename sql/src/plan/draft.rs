@@ -9,7 +9,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::rounds::Round;
 use sql_catalog::session::Session;
 use storage::keys::{Kind, catalog as keys, rows};
-use storage::{KeyRange, Read};
+use storage::{KeyRange, Read, search};
 use types::command::{
     Audit, AuditSection, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation,
     JobStep, RequireVersion, Write,
@@ -24,7 +24,9 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::transaction::deferred::{CheckTimeChange, DeferredReference};
-use crate::limits::{AUDIT_FIELD_MAX_BYTES, AUDIT_MAIN_FIELD_MAX_BYTES, PLAN_MAX_BYTES};
+use crate::limits::{
+    AUDIT_FIELD_MAX_BYTES, AUDIT_MAIN_FIELD_MAX_BYTES, PLAN_MAX_BYTES, SEARCH_BYTES_FACTOR,
+};
 
 /// The size of the largest plan, in bytes. Tests reach it with less data.
 pub(super) const MAX_BYTES: usize = PLAN_MAX_BYTES / if cfg!(test) { 16 } else { 1 };
@@ -185,11 +187,15 @@ impl Draft {
     }
 
     fn delete_range(&mut self, range: DeleteRange) {
+        let own = KeyRange::new(range.start.to_vec(), range.end.to_vec());
+        let beside = search::ranges_beside(&own);
         let is_undone = |change: &Change| {
             change.after.is_some()
                 && change.event.is_none()
-                && range.start <= change.key
-                && change.key < range.end
+                && beside
+                    .iter()
+                    .chain([&own])
+                    .any(|range| range.contains(&change.key))
         };
         self.write.changes.retain(|change| !is_undone(change));
         self.write.delete_ranges.push(range);
@@ -374,7 +380,51 @@ impl Draft {
 pub(super) fn check_size(expectations: &[Expectation], commands: &[Command]) -> types::Result<()> {
     let bytes = expectations.iter().map(Message::encoded_len).sum::<usize>()
         + commands.iter().map(Message::encoded_len).sum::<usize>();
-    within_plan(bytes)
+    let mut size = Size::default();
+    size.add_encoded(bytes, commands);
+    within_plan(size.counted())
+}
+
+/// The size of a plan or a transaction, in bytes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Size {
+    pub all: usize,
+    /// The part that the entries of texts and vectors have.
+    searched: usize,
+}
+
+impl Size {
+    /// Adds a change whose value has these bytes.
+    pub fn add(&mut self, key: &[u8], bytes: usize) {
+        self.all += key.len() + bytes;
+        if Kind::of(key) == Some(Kind::Search) {
+            self.searched += key.len() + bytes;
+        }
+    }
+
+    /// Adds a plan with this encoded size and these commands.
+    pub fn add_encoded(&mut self, bytes: usize, commands: &[Command]) {
+        self.all += bytes;
+        for command in commands {
+            if let Some(CommandKind::Write(write)) = &command.kind {
+                let is_entry = |change: &&Change| Kind::of(&change.key) == Some(Kind::Search);
+                for bytes in write
+                    .changes
+                    .iter()
+                    .filter(is_entry)
+                    .map(Message::encoded_len)
+                {
+                    // A tag and a length come before each change.
+                    self.searched += 1 + prost::length_delimiter_len(bytes) + bytes;
+                }
+            }
+        }
+    }
+
+    /// Returns the size that limits apply to; see [`SEARCH_BYTES_FACTOR`].
+    pub fn counted(self) -> usize {
+        (self.all - self.searched).max(self.searched / SEARCH_BYTES_FACTOR)
+    }
 }
 
 /// Returns `VALUE_TOO_LARGE` if a statement of this size is too large for one plan.

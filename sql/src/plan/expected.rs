@@ -55,7 +55,7 @@ impl Rule {
             // The same holds for the limit, and only apply writes the counts.
             ByteLimit | UserBytes => Rule::Nothing,
             // Rows follow the isolation level. `RowWriter` expects those that it changes.
-            Row | Index | UniqueIndex | RowTime => Rule::Nothing,
+            Row | Index | UniqueIndex | Search | Posting | Pending | RowTime => Rule::Nothing,
             // Plans take numbers at the same time, see `AdvanceSequence`.
             SequencePosition => Rule::Nothing,
             // Only apply writes these, mostly without a version. Commands read them again.

@@ -154,11 +154,26 @@ impl Prepared {
 
     /// Returns the entries of each row in all indexes.
     pub fn entries(&self, rows: &[IndexedRow<'_>]) -> types::Result<Vec<Vec<IndexEntry>>> {
+        self.by_row(rows.len(), |index, at| index.entries(&self.table, at, rows))
+    }
+
+    /// Same as [`Prepared::entries`], with their values.
+    pub fn whole_entries(&self, rows: &[IndexedRow<'_>]) -> types::Result<Vec<Vec<IndexEntry>>> {
+        self.by_row(rows.len(), |index, at| {
+            index.whole_entries(&self.table, at, rows)
+        })
+    }
+
+    fn by_row(
+        &self,
+        rows: usize,
+        of_index: impl Fn(&PreparedIndex, usize) -> types::Result<Vec<Option<IndexEntry>>>,
+    ) -> types::Result<Vec<Vec<IndexEntry>>> {
         let count = self.indexes.len();
         let none = iter::repeat_with(|| Vec::with_capacity(count));
-        let mut entries: Vec<Vec<IndexEntry>> = none.take(rows.len()).collect();
+        let mut entries: Vec<Vec<IndexEntry>> = none.take(rows).collect();
         for (number, index) in self.indexes.iter().enumerate() {
-            let found = index.entries(&self.table, number, rows)?;
+            let found = of_index(index, number)?;
             for (entries, entry) in iter::zip(&mut entries, found) {
                 entries.extend(entry);
             }

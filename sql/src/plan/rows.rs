@@ -14,6 +14,7 @@ pub(super) mod policies;
 pub(super) mod references;
 pub(super) mod relayed;
 pub(super) mod row_rules;
+mod searched;
 mod stale_keys;
 pub(super) mod triggers;
 
@@ -38,11 +39,11 @@ use types::value::Value;
 use types::{Error, ErrorCode, row};
 
 use self::changes::{RowChange, check_key, key_detail, too_many_rows, unique_violation};
-use self::index_entries::{IndexEntry, IndexedRow, owner_and_row};
+use self::index_entries::{IndexEntry, IndexedRow};
 use self::policies::{Usage, WriteRules};
 use super::accounts::purging;
 use super::context::{Context, failed};
-use super::draft::{Draft, within_plan};
+use super::draft::{Draft, Size, within_plan};
 use super::prepared::Prepared;
 use super::schema::columns::compile_default;
 use super::schema::expressions::{compile_for_session, prepared};
@@ -74,7 +75,7 @@ pub(super) struct RowWriter<'a> {
     policies: Option<WriteRules>,
     /// True if the rows have an owner with an account.
     has_account: bool,
-    bytes: usize,
+    size: Size,
     /// The compiled default of each column whose default is an expression. They are compiled when
     /// the first one is needed.
     defaults: OnceLock<Vec<Option<CompiledExpr>>>,
@@ -180,7 +181,7 @@ impl<'a> RowWriter<'a> {
             triggers: triggers::TriggerState::default(),
             policies: None,
             has_account,
-            bytes: 0,
+            size: Size::default(),
             defaults: OnceLock::new(),
         })
     }
@@ -428,10 +429,7 @@ impl<'a> RowWriter<'a> {
         let old_rows = self.old_rows(&changes, &mut sets)?;
         let new_rows = self.new_rows(&changes, &mut sets)?;
         self.check_stale_indexes(&changes, &sets.old)?;
-        let old = (old_rows.iter().flatten()).map(|old| (&old.row.key[..], &old.row.row[..]));
-        let new = (new_rows.iter().flatten()).map(|new| (&new.key[..], &new.row[..]));
-        let place = (&*self.prepared.table, self.copies_rows);
-        growth::declare(self.context, &mut self.draft, place, old, new)?;
+        self.declare_growth(&old_rows, &new_rows)?;
         let is_planned =
             |route: &Route| route.deliver_at.is_some() || route.backfilled_by.is_some();
         if self.is_redefined || self.prepared.table.routes.iter().any(is_planned) {
@@ -541,7 +539,7 @@ impl<'a> RowWriter<'a> {
             }
         }
         let indexed = rows.iter().map(|(values, key)| self.indexed(values, key));
-        let entries = self.prepared.entries(&indexed.collect::<Vec<_>>())?;
+        let entries = self.prepared.whole_entries(&indexed.collect::<Vec<_>>())?;
         let mut rows = rows.into_iter().zip(entries);
         let mut new = Vec::with_capacity(changes.len());
         for change in changes {
@@ -707,11 +705,9 @@ impl<'a> RowWriter<'a> {
             let is_kept =
                 |old: &OldRow<'_>| old.entries.iter().any(|before| before.key == entry.key);
             let is_there = self.is_complete(&entry) && stayed.is_some_and(is_kept);
-            if !is_there {
-                let table = &self.prepared.table;
-                let index = &table.indexes[entry.index];
-                let (_, row) = owner_and_row(table, index, self.owner, &row_key);
-                self.push(entry.key, Some(row.to_vec()), None)?;
+            // The key of a text's or a vector's entry does not show whether its value has changed.
+            if !is_there || self.prepared.table.indexes[entry.index].is_filled {
+                self.push(entry.key, Some(entry.value), None)?;
             }
         }
         Ok(())
@@ -735,8 +731,9 @@ impl<'a> RowWriter<'a> {
             .as_ref()
             .and_then(|e| e.before.as_ref())
             .map_or(0, Bytes::len);
-        self.bytes += key.len() + after.as_ref().map_or(0, Vec::len) + before_bytes;
-        within_plan(self.bytes).inspect_err(|_| self.is_full = true)?;
+        self.size
+            .add(&key, after.as_ref().map_or(0, Vec::len) + before_bytes);
+        within_plan(self.size.counted()).inspect_err(|_| self.is_full = true)?;
         self.draft.push(Change {
             key: key.into(),
             after: after.map(Bytes::from),

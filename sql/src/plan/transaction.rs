@@ -22,7 +22,7 @@ use sql_catalog::catalog::PROVISIONAL_INDEX;
 use sql_catalog::failure::Result;
 use sql_syntax::statement::Isolation;
 use storage::keys::Kind;
-use storage::{Batch, KeyRange, Read, Snapshot};
+use storage::{Batch, KeyRange, Read, Snapshot, search};
 use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
 use types::ids::Version;
 use types::schema::CheckTime;
@@ -390,7 +390,7 @@ fn overlay_commands(
         let ordinal = *next_ordinal;
         *next_ordinal += 1;
         let index = PROVISIONAL_INDEX;
-        Version { index, ordinal }.to_bytes()
+        Version { index, ordinal }
     };
     for command in commands {
         let write = match &command.kind {
@@ -399,22 +399,27 @@ fn overlay_commands(
                 let stored = batch.get(&advance.key)?;
                 let position = advance.position.to_be_bytes();
                 if stored.is_none_or(|stored| stored[Version::LEN..] < position[..]) {
-                    let value = [version().as_slice(), &position].concat();
+                    let value = [version().to_bytes().as_slice(), &position].concat();
                     batch.put(advance.key.to_vec(), value);
                 }
                 continue;
             }
             _ => continue,
         };
-        for range in &write.delete_ranges {
-            batch.delete_range(range_of(range));
+        for range in write.delete_ranges.iter().map(range_of) {
+            for range in search::ranges_beside(&range).into_iter().chain([range]) {
+                batch.delete_range(range);
+            }
         }
         for change in &write.changes {
             let version = version();
             match &change.after {
                 None => batch.delete(change.key.to_vec()),
                 Some(after) => {
-                    let value = [version.as_slice(), after].concat();
+                    if Kind::of(&change.key) == Some(Kind::Search) {
+                        search::preview(batch, version, &change.key, after)?;
+                    }
+                    let value = [version.to_bytes().as_slice(), after].concat();
                     batch.put(change.key.to_vec(), value);
                 }
             }

@@ -225,8 +225,12 @@ impl Objects<'_> {
             };
             let condition = index.predicate();
             let condition = condition.map_or_else(String::new, |text| format!(" WHERE ({text})"));
-            let nulls = index.nulls_clause();
-            format!("CREATE {unique}INDEX {name}ON {table}{method} ({keys}){nulls}{condition}")
+            // An empty index may have let in rows that a filled one refuses.
+            let options = match index.has_entries() {
+                true => index.nulls_clause(),
+                false => " WITH (filled = false)",
+            };
+            format!("CREATE {unique}INDEX {name}ON {table}{method} ({keys}){options}{condition}")
         };
         indexes.map(create).collect()
     }

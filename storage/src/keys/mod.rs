@@ -62,6 +62,9 @@
 //! | Delivery | 56 | topic id, group, see [`history`] | `types::history::Delivery`, or empty |
 //! | FileUse | 57 | upload period (u32), number (16 bytes), key of a row or message | version |
 //! | Child | 58 | see [`children`] | see `topics::groups` |
+//! | Search | 59 | as for Index | version, see [`crate::search`] |
+//! | Posting | 60 | as for Index, with a lexeme and the byte 0 before the primary key | version |
+//! | Pending | 61 | as for Index | version, see [`crate::search`] |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -212,6 +215,12 @@ pub enum Kind {
     FileUse = 57,
     /// The child jobs that have no outcome yet.
     Child = 58,
+    /// Entries of the indexes of texts and vectors, one for each row.
+    Search = 59,
+    /// The rows of each lexeme in the indexes of texts.
+    Posting = 60,
+    /// The rows whose postings are out of date.
+    Pending = 61,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -228,7 +237,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 56] = [
+    pub const ALL: [Kind; 59] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -285,6 +294,9 @@ impl Kind {
         Kind::Delivery,
         Kind::FileUse,
         Kind::Child,
+        Kind::Search,
+        Kind::Posting,
+        Kind::Pending,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.
@@ -307,6 +319,9 @@ impl Kind {
             | Kind::QueueIndex
             | Kind::Step
             | Kind::Child
+            | Kind::Search
+            | Kind::Posting
+            | Kind::Pending
             | Kind::Delivery => Family::Rows,
             Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,

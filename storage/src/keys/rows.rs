@@ -1,7 +1,7 @@
 //! Keys of rows, of index entries and of the times at which rows were written.
 
 use types::ids::{IndexId, TableId, WallTimeUs};
-use types::schema::{KeyOrder, Table};
+use types::schema::{Index, KeyOrder, Table};
 use types::value::Value;
 
 use super::Kind;
@@ -54,7 +54,22 @@ pub fn row_of_entry(table: &Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, 
         None if table.kind.has_owner() => table_prefix(table.storage_id()),
         owner => owner_prefix(table.storage_id(), owner.as_deref()),
     };
-    Ok([prefix.as_slice(), value].concat())
+    let primary_key = match Kind::of(key) {
+        Some(Kind::Search | Kind::Pending) => split_search_entry(key, value)?.1,
+        _ => value,
+    };
+    Ok([prefix.as_slice(), primary_key].concat())
+}
+
+/// Splits the key of a [`Kind::Search`] or [`Kind::Pending`] record before the primary key, whose
+/// length begins the value. `value` lacks its version.
+pub(crate) fn split_search_entry<'k>(
+    key: &'k [u8],
+    mut value: &[u8],
+) -> Result<(&'k [u8], &'k [u8]), MalformedKey> {
+    let length = usize::from(u16::from_be_bytes(take_fixed(&mut value)?));
+    let at = key.len().checked_sub(length).filter(|at| *at > 11);
+    Ok(key.split_at(at.ok_or(MalformedKey)?))
 }
 
 fn take_owner(rest: &mut &[u8]) -> Result<Option<String>, MalformedKey> {
@@ -68,13 +83,24 @@ fn take_owner(rest: &mut &[u8]) -> Result<Option<String>, MalformedKey> {
 /// Returns the table id in the key of a row, of an index entry or of a row's time. Returns `None`
 /// for other keys.
 pub fn storage_id(key: &[u8]) -> Option<TableId> {
-    let kinds = [Kind::Row, Kind::Index, Kind::UniqueIndex, Kind::RowTime];
+    use Kind::{Index, Pending, Posting, Row, RowTime, Search, UniqueIndex};
     // The raft group and the kind come first.
     let (_, rest) = key.split_first_chunk::<3>()?;
     let id = rest.first_chunk()?;
-    kinds
-        .contains(&Kind::of(key)?)
-        .then(|| u32::from_be_bytes(*id))
+    matches!(
+        Kind::of(key)?,
+        Row | Index | UniqueIndex | RowTime | Search | Posting | Pending
+    )
+    .then(|| u32::from_be_bytes(*id))
+}
+
+/// Returns the kind of the entries of an index.
+pub fn index_kind(index: &Index) -> Kind {
+    match (index.is_filled, index.unique) {
+        (true, _) => Kind::Search,
+        (false, true) => Kind::UniqueIndex,
+        (false, false) => Kind::Index,
+    }
 }
 
 /// The key of an index entry whose values have the default order. See [`ordered_index_entry`].
@@ -120,15 +146,14 @@ pub fn ordered_index_entry<'a>(
     key
 }
 
-/// The prefix of the keys of an index. `kind` is [`Kind::Index`] or [`Kind::UniqueIndex`].
+/// The prefix of the keys of an index. For `kind`, see [`index_kind`].
 pub fn index_prefix(kind: Kind, table: TableId, index: IndexId) -> Vec<u8> {
     let mut key = index_table_prefix(kind, table);
     key.extend_from_slice(&index.to_be_bytes());
     key
 }
 
-/// The prefix of the keys of an index for the rows of one owner. `kind` is [`Kind::Index`] or
-/// [`Kind::UniqueIndex`].
+/// The prefix of the keys of an index for the rows of one owner. For `kind`, see [`index_kind`].
 pub fn index_owner_prefix(
     kind: Kind,
     table: TableId,

@@ -4,12 +4,13 @@
 //! |---|---|---|
 //! | 0 | | the first key that is not counted yet, or the byte 255 if all are |
 //! | 1 | storage id, owner | bytes of the owner's rows, with their files (u64) |
-//! | 2 | name | sum of these over all tables (u64) |
+//! | 2 | name | sum of the user's counts of rows and of indexes (u64) |
 //! | 3 | name | bytes of the user's stored files, also of those that no row has any more (u64) |
+//! | 4 | storage id, index id, owner | bytes of the owner in an index of texts or vectors (u64) |
 //!
 //! A count of 0 has no record.
 
-use types::ids::TableId;
+use types::ids::{IndexId, TableId};
 
 use super::Kind;
 use super::encoding::put_bytes;
@@ -40,6 +41,20 @@ pub fn table_prefix(table: TableId) -> Vec<u8> {
 /// The key of a user's bytes in one table.
 pub fn of_table(table: TableId, user: &str) -> Vec<u8> {
     let mut key = table_prefix(table);
+    put_owner(&mut key, Some(user));
+    key
+}
+
+/// The prefix of all [`of_index`] keys.
+pub fn indexes_prefix() -> Vec<u8> {
+    part(4)
+}
+
+/// The key of a user's bytes in one index.
+pub fn of_index(table: TableId, index: IndexId, user: &str) -> Vec<u8> {
+    let mut key = indexes_prefix();
+    key.extend_from_slice(&table.to_be_bytes());
+    key.extend_from_slice(&index.to_be_bytes());
     put_owner(&mut key, Some(user));
     key
 }

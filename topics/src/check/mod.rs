@@ -63,9 +63,9 @@ fn rule(kind: Kind) -> Option<Rule> {
         LastChange => changes::last_change,
         Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName | User
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
-        | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Cron | CronTime
-        | Idempotency | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes
-        | ByteLimit | LastDrop | FileUse => {
+        | Grant | Type | Row | Index | UniqueIndex | Search | Posting | Pending | RowTime
+        | Schedule | Cron | CronTime | Idempotency | IdempotencyAge | Staged | BulkAudit
+        | UserSettings | UserBytes | ByteLimit | LastDrop | FileUse => {
             return None;
         }
     })

@@ -268,7 +268,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, \
-                22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
+                22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -300,6 +300,7 @@ impl Command {
                     | CommandKind::AdvanceSequence(_)
                     | CommandKind::UseBytes(_)
                     | CommandKind::CountBytes(_)
+                    | CommandKind::CatchUp(_)
                     | CommandKind::CompareDigest(_)
                     | CommandKind::RequireVersion(_)
             )
@@ -409,6 +410,9 @@ pub enum CommandKind {
     /// Appends a child of a leased message.
     #[prost(message, tag = "31")]
     Spawn(Spawn),
+    /// Updates the postings of pending rows.
+    #[prost(message, tag = "32")]
+    CatchUp(CatchUp),
 }
 
 impl CommandKind {
@@ -455,6 +459,7 @@ impl CommandKind {
                 .max(Feature::RequiredVersions.version()),
             AdvanceSequence(_) => Feature::Sequences.version(),
             UseBytes(_) | CountBytes(_) => Feature::UserBytes.version(),
+            CatchUp(_) => Feature::SearchIndexes.version(),
             CountMessages(_) => Feature::MessageLimits.version(),
             Wait(wait) if !wait.others.is_empty() => Feature::SeveralWaits.version(),
             StoreStep(_) | Wait(_) | Notify(_) => Feature::Steps.version(),
@@ -607,9 +612,17 @@ pub struct BuiltEntry {
     /// The entry's key.
     #[prost(bytes = "bytes", tag = "4")]
     pub key: Bytes,
-    /// The entry's value: the encoded primary key.
+    /// The entry's value. In an ordinary index, this is the encoded primary key.
     #[prost(bytes = "bytes", tag = "5")]
     pub primary_key: Bytes,
+}
+
+/// Brings the postings of some pending rows of text indexes up to date.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct CatchUp {
+    /// Size of the changed postings after which the command ends.
+    #[prost(uint32, tag = "1")]
+    pub bytes: u32,
 }
 
 /// Requires that all members support a version of apply; it changes nothing. An Envelope contains

@@ -207,4 +207,6 @@ features! {
     Shares = 13,
     /// The group options `wake_url` and `wake_secret`.
     WakeUps = 13,
+    /// Indexes of texts and vectors that have entries, and `CatchUp`.
+    SearchIndexes = 13,
 }

@@ -445,6 +445,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if self.indexes.iter().any(|index| index.is_filled) {
+            return Feature::SearchIndexes.version();
+        }
         if self.relayed {
             return Feature::MemoryTables.version();
         }

@@ -69,8 +69,9 @@ fn checked(status: &ClusterReport) -> String {
     format!("{text} and {last}")
 }
 
-/// Returns notes about the last backup and about readable tables. Only the operator knows how old a
-/// backup may be, whether the cluster needs one, and which tables are meant to be public.
+/// Returns notes about the last backup, readable tables and unfilled indexes. Only the operator
+/// knows how old a backup may be, which tables are meant to be public, and which indexes are worth
+/// their space.
 async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
     if !is_complete(status) {
         let note = "only the role dba can check disks, files, backups, certificates, versions and \
@@ -88,6 +89,12 @@ async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
     if let Some(tables) = report.provider_tables {
         notes.extend(readable(&tables));
     }
+    notes.extend(report.unfilled_indexes.iter().map(|name| {
+        format!(
+            "index {name} is empty, so searches scan its table; if the disks have room, fill it \
+             with `REINDEX INDEX {name}`"
+        )
+    }));
     notes
 }
 

@@ -2,8 +2,10 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use storage::Engine;
+use storage::keys::rows;
 use storage::memory::MemoryEngine;
 use types::command::{APPLY_VERSION, Change, DeleteRange, Entry, Envelope, Write};
+use types::ids::TableId;
 use types::outcome::Outcome;
 use types::value::Value;
 
@@ -128,4 +130,15 @@ fn the_bytes_of_the_commands_for_user_max_bytes_are_frozen() {
     let (records, bytes) = (2, 3);
     let step = CommandKind::CountBytes(CountBytes { records, bytes });
     assert_eq!(hex(step), "c2010408021003");
+}
+
+#[test]
+fn the_bytes_of_catch_up_and_of_the_count_of_an_index_are_frozen() {
+    let step = Command::from(CommandKind::CatchUp(types::command::CatchUp { bytes: 3 }));
+    assert_eq!(types::file::hex(&step.encode_to_vec()), "8202020803");
+    let count = keys::of_index(7, 3, "ann");
+    assert_eq!(
+        types::file::hex(&count),
+        "00011c04000000070000000301616e6e0001"
+    );
 }

@@ -3,21 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use prost::Message;
 use raft::apply::apply_entry;
 use sql::{Plan, Planner, Session, Uploads};
-use storage::keys::{catalog, staged};
+use storage::keys::{Kind, catalog, meta, staged};
 use storage::memory::MemoryEngine;
-use storage::{Batch, Durability, Engine, Snapshot};
+use storage::{Batch, Durability, Engine, Op, Snapshot};
 use topics::changes::upkeep;
 use types::command::{
     APPLY_VERSION, Change, Claim, CommandKind, Entry, Envelope, Idempotency, LeasedMessage, Notify,
     Position, RegisterNode, Signal, StoreStep, Write,
 };
 use types::file::{FileId, FileRecord};
-use types::ids::{LogIndex, WallTimeUs};
+use types::ids::{LogIndex, Version, WallTimeUs};
 use types::message_limit::CountMessages;
 use types::outcome::{CommandResult, Outcome};
 use types::schema::Role;
+use types::state_time::StateTime;
 
 use crate::check::PLANNER;
 use crate::files::index;
@@ -47,6 +49,7 @@ const DEFINITIONS: &str = "
     CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
     CREATE TRIGGER kept BEFORE UPDATE OF other ON child FOR EACH ROW EXECUTE FUNCTION keep();
     CREATE STREAM TABLE typing (room INT PRIMARY KEY) WITH (TTL_SECONDS = 5, durable = false);
+    CREATE USER TABLE passages (id INT PRIMARY KEY, words TSVECTOR, place VECTOR(2));
     CREATE TOPIC events;
     CREATE TOPIC dead;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
@@ -62,6 +65,7 @@ const ROWS: &str = "
         ('C', NULL, 3), ('D', NULL, 4), ('E', NULL, 5), ('F', 'low', 6);
     INSERT INTO child VALUES (1, 1, 99, '2100-01-01'), (2, 2, NULL, '2100-01-02');
     EXECUTE AS USER 'ann' (INSERT INTO notes VALUES (1, FILE('photo')));
+    INSERT INTO passages VALUES (1, 'old tea', '[1,2]'), (2, 'hot tea', '[3,1]'), (3, NULL, NULL);
     ALTER TABLE child ADD CHECK (id > 1) NOT VALID;
     ALTER TABLE child ADD FOREIGN KEY (other) REFERENCES parent NOT VALID;
     ALTER TABLE parent ADD added INT";
@@ -104,6 +108,7 @@ pub fn rich_database() -> Database {
          NACK events GROUP 'workers' LEASE '{rejected}' WITH (reject = true);
          NACK events GROUP 'workers' LEASE '{delayed}' DELAY 60000"
     ));
+    database.search_indexes();
     database.steps_and_cancels();
     database.records_without_statements();
     database
@@ -198,6 +203,32 @@ impl Database {
             panic!("{results:?}")
         };
         grant.lease_id.clone()
+    }
+
+    /// Indexes the passages, and changes the first one as a large log entry does, which leaves its
+    /// postings for later.
+    fn search_indexes(&mut self) {
+        // The planner fills an index only if the state names its version of apply.
+        let time = StateTime {
+            wall_time: NOW,
+            apply_version: APPLY_VERSION,
+        };
+        let (key, value) = (meta::applied(), time.encode_to_vec());
+        self.engine
+            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .unwrap();
+        self.run(
+            "CREATE INDEX by_words ON passages USING gin (words);
+             CREATE INDEX nearest ON passages USING hnsw (place vector_l2_ops)",
+        );
+        let (key, stored) = super::records(&*self.state(), Kind::Search).remove(0);
+        let (mut batch, version) = (Batch::new(self.state()), Version::split(&stored).unwrap().0);
+        storage::search::follow(&mut batch, version, (&key, None), &mut 0).unwrap();
+        batch.delete(meta::applied());
+        self.engine
+            .write(&batch.into_ops(), Durability::Flushed)
+            .unwrap();
+        self.run("UPDATE passages SET words = 'new tea' WHERE id = 1");
     }
 
     /// Adds a group that has a step, a child, an unused signal, and a cancelled message in a lease.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `{a\|b\|}` | one of these options, which can be nested |
 //! | `#name` | the text of the rule `name = text` |
+//! | `\#` | the character after the backslash |
 //! | `a ;; b` | two lines that follow each other |
 //! | `3* ` before a step | the step is three times as likely |
 //! | `$topic`, `$group` | the topic and the group of `$lease`, which is the last lease |
@@ -120,6 +121,7 @@ impl Theme {
                     }
                     parts.push(Part::Choice(options));
                 }
+                Some('\\') => parts.extend(rest.next().map(Part::Text)),
                 Some('#') => {
                     let len = rest.clone().take_while(char::is_ascii_lowercase).count();
                     parts.push(Part::Rule(rest.take(len).collect()));

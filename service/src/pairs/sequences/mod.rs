@@ -5,7 +5,7 @@
 //! `examples.txt`. The other text files are the themes of the [`grammar`].
 
 mod families;
-mod grammar;
+pub mod grammar;
 mod ledger;
 mod queues;
 mod shares;
@@ -193,6 +193,7 @@ themes! {
     tables: 80,
     objects: 100,
     owners: 25,
+    searches: 10,
 }
 
 /// Version 12 of apply has these faults, and old entries keep their meaning.

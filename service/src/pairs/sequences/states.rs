@@ -93,10 +93,10 @@ impl States {
         Ok(copies)
     }
 
-    /// Reads a table in the order of each index, with its indexes and without.
+    /// Reads a table through each index, with its indexes and without.
     fn check_indexes(&mut self, database: &Database, found: &Found<Table>) -> Result<(), String> {
         let (state, table) = (database.state(), &*found.record);
-        let entries = [Kind::Index, Kind::UniqueIndex]
+        let entries = [Kind::Index, Kind::UniqueIndex, Kind::Search]
             .map(|kind| all(&*state, &rows::index_table_prefix(kind, table.storage_id())));
         let now = (found.version, entries.concat());
         if table.indexes.is_empty() || self.read_with.insert(table.id, now.clone()) == Some(now) {
@@ -121,7 +121,10 @@ impl States {
             .iter()
             .filter(|of| of.has_entries() && !of.all_owners)
         {
-            let text = in_order(table, index);
+            let text = match index.is_filled {
+                true => search(table, index),
+                false => in_order(table, index),
+            };
             let query = &sql::parse(&text).unwrap()[0];
             let read = |state| {
                 database
@@ -142,14 +145,36 @@ impl States {
     }
 }
 
+fn expression(table: &Table, value: Indexed<'_>) -> String {
+    match value {
+        Indexed::Column(id) => format!("\"{}\"", table.column(id).unwrap().name),
+        Indexed::Expression(text) => format!("({text})"),
+    }
+}
+
+/// Returns a query that an index of texts or of vectors with two dimensions serves.
+fn search(table: &Table, index: &Index) -> String {
+    let mut leading = Vec::from_iter(index.keys().map(|(value, _)| expression(table, value)));
+    let (value, name) = (leading.pop().unwrap(), table.qualified_name());
+    let mut rows = format!(
+        "FROM {name} WHERE ({})",
+        index.predicate().unwrap_or("true")
+    );
+    rows.extend(leading.iter().map(|value| format!(" AND {value} = '1'")));
+    let query = format!("'{OWN_TEXT}1 | {OWN_TEXT}:* & w2 | happy'::tsquery");
+    match index.method() {
+        Some(("gin" | "gist", _)) => {
+            format!("SELECT {value} {rows} AND {value} @@ {query} ORDER BY 1")
+        }
+        _ => format!("SELECT {value} <-> '[1,2]' {rows} ORDER BY 1 LIMIT 2"),
+    }
+}
+
 /// Returns a query for the values of an index, in its order.
 fn in_order(table: &Table, index: &Index) -> String {
     let (mut values, mut orders) = (Vec::new(), Vec::new());
     for (at, (value, order)) in index.keys().enumerate() {
-        let value = match value {
-            Indexed::Column(id) => format!("\"{}\"", table.column(id).unwrap().name),
-            Indexed::Expression(text) => format!("({text})"),
-        };
+        let value = expression(table, value);
         let direction = if order.descending { "DESC" } else { "ASC" };
         let nulls = if order.nulls_first { "FIRST" } else { "LAST" };
         orders.push(format!("{value} {direction} NULLS {nulls}"));

@@ -65,7 +65,14 @@ pub fn of_index(table: &Table, at: Option<usize>) -> u32 {
 /// Returns the object ids of the classes of an index's keys. An expression counts as a text.
 pub fn classes_of(table: &Table, at: Option<usize>) -> Vec<i64> {
     let (method, named) = shown::method(table, at);
-    let class_of = |id: &u32| {
+    let (columns, _) = shown::index_parts(table, at);
+    let class_of = |(position, id): (usize, &u32)| {
+        // The values before a vector have their default classes.
+        let named = if position + 1 == columns.len() {
+            named
+        } else {
+            ""
+        };
         let of = table
             .column(*id)
             .map(|column| pg_types::of_column(column).0);
@@ -83,11 +90,7 @@ pub fn classes_of(table: &Table, at: Option<usize>) -> Vec<i64> {
         };
         found.map_or(0, i64::from)
     };
-    shown::index_parts(table, at)
-        .0
-        .iter()
-        .map(class_of)
-        .collect()
+    columns.iter().enumerate().map(class_of).collect()
 }
 
 /// Fills `pg_am`.

@@ -39,11 +39,11 @@ pub fn of(catalog: &PgCatalog, relation: Option<&Relation>, part: Part) -> Resul
         RelationKind::Table(table) if table.view.is_none() => {
             let own = (part != Part::Indexes).then(|| rows_of(catalog, table));
             let indexes = table.indexes.iter().filter(|_| part != Part::Itself);
-            let indexes = indexes.map(|index| entries_of(catalog, table, index));
+            let indexes = indexes.flat_map(|index| entries_of(catalog, table, index));
             own.into_iter().chain(indexes).collect()
         }
         RelationKind::Index(table, Some(at)) if part != Part::Indexes => {
-            vec![entries_of(catalog, table, &table.indexes[*at])]
+            entries_of(catalog, table, &table.indexes[*at])
         }
         _ => Vec::new(),
     };
@@ -77,16 +77,18 @@ fn rows_of(catalog: &PgCatalog, table: &Table) -> KeyRange {
     })
 }
 
-fn entries_of(catalog: &PgCatalog, table: &Table, index: &Index) -> KeyRange {
-    let kind = match index.unique {
-        true => Kind::UniqueIndex,
-        false => Kind::Index,
+fn entries_of(catalog: &PgCatalog, table: &Table, index: &Index) -> Vec<KeyRange> {
+    let kinds: &[Kind] = match index.unique {
+        true => &[Kind::UniqueIndex],
+        false if index.is_filled => &[Kind::Search, Kind::Posting, Kind::Pending],
+        false => &[Kind::Index],
     };
     let id = table.storage_id();
-    KeyRange::prefix(&match owner(catalog, table) {
-        Some(owner) => rows::index_owner_prefix(kind, id, index.id, Some(owner)),
-        None => rows::index_prefix(kind, id, index.id),
-    })
+    let prefixes = kinds.iter().map(|kind| match owner(catalog, table) {
+        Some(owner) => rows::index_owner_prefix(*kind, id, index.id, Some(owner)),
+        None => rows::index_prefix(*kind, id, index.id),
+    });
+    prefixes.map(|prefix| KeyRange::prefix(&prefix)).collect()
 }
 
 fn sum(catalog: &PgCatalog, ranges: Vec<KeyRange>) -> Result<Value> {

@@ -340,7 +340,7 @@ impl LiveKeys {
         let mut is_complete = false;
         let order = Order::Keys { descending: true };
         if let Some(ordered) = Ordered::new(access, &self.keys, &self.filters, &order)?
-            && let Some(mut feed) = Feed::new(read, ordered)
+            && let Some(mut feed) = Feed::new(read, access, ordered)
         {
             let places = Places::new(read, access, &order)?;
             while !is_complete && !feed.is_too_long() {

@@ -154,7 +154,7 @@ impl Lookup<'_> {
             if let Some(path) = ordered.only_path(&filters, limit) {
                 return self.rows(access.scan(self.read, &path.ranges, path.direction), true);
             }
-            if let Some(feed) = Feed::new(self.read, ordered) {
+            if let Some(feed) = Feed::new(self.read, access, ordered) {
                 return self.first_rows(feed, &order, limit);
             }
         }

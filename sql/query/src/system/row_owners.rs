@@ -39,8 +39,12 @@ fn row_owners(read: &dyn Read, catalog: &Catalog, names: Names<'_>) -> Result<Bu
     let is_counted = cursor(read)?.is_some_and(|next| next == ALL_COUNTED);
     let mut add = |table: &Table, user: String| -> Result<()> {
         work::step(1)?;
-        let key = user_bytes::of_table(table.storage_id(), &user);
-        let bytes = is_counted.then(|| count(read, &key)).transpose()?;
+        let mut bytes = count(read, &user_bytes::of_table(table.storage_id(), &user))?;
+        for index in table.indexes.iter().filter(|index| index.is_filled) {
+            let key = user_bytes::of_index(table.storage_id(), index.id, &user);
+            bytes = bytes.saturating_add(count(read, &key)?);
+        }
+        let bytes = is_counted.then_some(bytes);
         let limit = catalog.user_settings(read, &user)?.max_bytes.or(default);
         let names = [table.namespace.clone(), table.name.clone(), user].map(Value::Text);
         let numbers = [bytes, limit].map(optional_number);

@@ -88,7 +88,7 @@ pub struct Feed {
 
 impl Feed {
     /// Returns `None` if the query should find its rows without their order.
-    pub fn new(read: &dyn Snapshot, mut ordered: Ordered<'_>) -> Option<Feed> {
+    pub fn new(read: &dyn Snapshot, access: &RowAccess, mut ordered: Ordered<'_>) -> Option<Feed> {
         // A transaction depends on all rows that it reads, so it avoids the widest ways: the first
         // rows of a range or of the whole table are those that others write.
         let is_recorded = read.unrecorded().is_some();
@@ -107,7 +107,7 @@ impl Feed {
             runs: runs.into_iter().map(Walk::new).map(Run::new).collect(),
             heads: BinaryHeap::new(),
         });
-        let rivals = ordered.rivals.iter().map(|way| Runner::new(way.ranges()));
+        let rivals = ordered.rivals.iter().map(|way| Runner::new(access, way));
         Some(Feed {
             most: match is_recorded && is_unbounded {
                 true => RECORDED_ROWS_MAX,
@@ -182,8 +182,14 @@ impl Feed {
     ) -> Result<bool> {
         let table = places.reader.access.table();
         if let Some(at) = race::winner(&mut self.rivals, read, table, count)? {
-            let keys = self.rivals.swap_remove(at).found.into_iter();
-            rows.extend(keys.map(|key| FoundRow { key, stored: None }));
+            let winner = self.rivals.swap_remove(at);
+            for key in winner.found {
+                if !winner.is_sifted {
+                    rows.push(FoundRow { key, stored: None });
+                } else if let Some(stored) = read.get(&key)? {
+                    rows.extend(places.row(read, (key, stored))?.map(|(_, row)| row));
+                }
+            }
             return Ok(true);
         }
         for merge in &mut self.merges {
@@ -254,7 +260,8 @@ impl Run {
         while self.rows.is_empty() && !self.walk.has_ended() {
             let count = count.max(self.done.min(FIRST_ROWS_MAX) / 8);
             self.done += count;
-            self.walk.read(read, count, &mut |pair| {
+            self.walk.visit(read, count, &mut |key, stored| {
+                let pair = (key.to_vec(), stored.to_vec());
                 self.rows.extend(places.row(read, pair)?);
                 Ok(())
             })?;

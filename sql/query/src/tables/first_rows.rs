@@ -22,6 +22,7 @@ use super::keys::bare;
 use super::provider::StoredTable;
 use super::rounds::{FirstRows, Scope};
 use super::scan::{First, Source};
+use super::search::scores::Formula;
 use super::ways::all_keys;
 use crate::corrections::failure::boxed;
 use crate::corrections::rewrite::row_counts;
@@ -58,7 +59,10 @@ fn sorted(sort: &Sort) -> Result<Option<LogicalPlan>> {
     };
     let wanted = Wanted::new(sort.expr.clone(), limit);
     let Some((input, first, is_sorted)) = wanted.clone().find(&sort.input, true)? else {
-        let input = wanted.in_audit_log(&sort.input)?.map(Arc::new);
+        let input = match nearest(sort, limit)? {
+            Some(input) => Some(Arc::new(input)),
+            None => wanted.in_audit_log(&sort.input)?.map(Arc::new),
+        };
         return Ok(input.map(|input| {
             LogicalPlan::Sort(Sort {
                 input,
@@ -74,6 +78,23 @@ fn sorted(sort: &Sort) -> Result<Option<LogicalPlan>> {
         input: Arc::new(FirstRows::above(input, first, Scope::All)),
         ..sort.clone()
     })))
+}
+
+/// Returns the input for a sort whose first term is a distance from an indexed vector.
+fn nearest(sort: &Sort, limit: usize) -> Result<Option<LogicalPlan>> {
+    let Some(term) = sort.expr.first() else {
+        return Ok(None);
+    };
+    let wanted = Wanted {
+        is_by_distance: true,
+        ..Wanted::new(vec![term.clone()], limit)
+    };
+    Ok(match wanted.find(&sort.input, false)? {
+        Some((input, first, _)) if is_repeatable(&LogicalPlan::Sort(sort.clone()))? => {
+            Some(FirstRows::by_score(input, first, term.expr.clone()))
+        }
+        _ => None,
+    })
 }
 
 fn first_of(input: Arc<LogicalPlan>, limit: usize) -> LogicalPlan {
@@ -237,6 +258,8 @@ struct Wanted {
     needs_groups: bool,
     /// True if the order is that of the keys of one table.
     is_by_keys: bool,
+    /// True if the only term of the order must be a distance from an indexed vector.
+    is_by_distance: bool,
 }
 
 /// A plan whose scan knows the wanted rows, and true if it returns them sorted.
@@ -251,6 +274,7 @@ impl Wanted {
             filters: Some(Vec::new()),
             needs_groups: false,
             is_by_keys: false,
+            is_by_distance: false,
         }
     }
 
@@ -459,12 +483,24 @@ impl Wanted {
             return Ok(None);
         };
         let wanted = self.map(&|expr| bare(expr, &stored.table))?;
+        let searches = stored
+            .keys
+            .searches
+            .iter()
+            .filter(|_| wanted.is_by_distance);
+        let mut formulas =
+            searches.filter_map(|of| Formula::of(&wanted.order[0].expr, of.vector()?));
+        let vector = formulas.next().map(|formula| formula.query.clone());
         let order = match wanted.is_by_keys {
             true => Order::Keys { descending: false },
             false => Order::By(wanted.order),
         };
         let limit = wanted.limit;
-        if !order.may_have_key(&stored.keys) || !has_many_rows(stored, &wanted.columns) {
+        let has_key = match wanted.is_by_distance {
+            true => vector.is_some(),
+            false => order.may_have_key(&stored.keys),
+        };
+        if !has_key || !has_many_rows(stored, &wanted.columns) {
             return Ok(None);
         }
         // The value of a subquery may select rows by another key.
@@ -481,7 +517,12 @@ impl Wanted {
             let only = ordered.only_path(&filters, limit);
             path = only.map(|only| Source::Path(only, ordered.indexes()));
         }
-        let (first, is_sorted) = (Arc::new(First { order, limit }), path.is_some());
+        let first = Arc::new(First {
+            order,
+            limit,
+            vector,
+        });
+        let is_sorted = path.is_some();
         let source = path.unwrap_or_else(|| Source::First(Arc::clone(&first)));
         let mut scan = scan.clone();
         scan.source = provider_as_source(Arc::new(stored.with_source(source)));

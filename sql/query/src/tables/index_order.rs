@@ -136,9 +136,11 @@ impl<'a> Ordered<'a> {
         Ok((!ways.is_empty() && !are_few).then_some(Ordered { ways, rivals }))
     }
 
-    /// Returns the names of the indexes of the most promising way.
+    /// Returns the names of the indexes of the most promising way, and of a search beside it.
     pub fn indexes(&self) -> Vec<String> {
-        self.ways[0].0.indexes()
+        let search = self.rivals.iter().find(|way| way.is_sifted());
+        let ways = std::iter::once(&self.ways[0].0).chain(search);
+        ways.flat_map(Way::indexes).collect()
     }
 
     /// Returns a path with all rows in their order, if nothing else needs to be tried.
@@ -185,6 +187,9 @@ struct Sorted {
 
 impl Sorting<'_> {
     fn of(&self, lookup: &Lookup<'_>, filters: &[&Expr]) -> Option<Sorted> {
+        if lookup.sieve.is_some() {
+            return None;
+        }
         let after = |fixed: usize| match self.order {
             Order::By(terms) => self.by_terms(lookup, fixed, terms, filters),
             Order::Keys { descending } => self.by_keys(lookup, fixed, *descending),

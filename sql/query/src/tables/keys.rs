@@ -16,6 +16,7 @@ use sql_functions::time_zone;
 use sql_functions::values::convert;
 use types::Result;
 use types::ids::{IndexId, TableId};
+use types::opaque::OpaqueType;
 use types::schema::{Column, Index, Indexed, KeyOrder, Table};
 use types::value::{DataType, Value};
 
@@ -58,7 +59,9 @@ pub struct IndexKeys {
     pub id: IndexId,
     pub name: String,
     pub unique: bool,
-    /// The indexed values.
+    /// The document or vector of a search index.
+    pub searched: Option<KeyPart>,
+    /// The other indexed values.
     pub parts: Vec<KeyPart>,
     /// The same, followed by the primary key if every entry continues with it and that can narrow a
     /// range further.
@@ -66,6 +69,15 @@ pub struct IndexKeys {
     /// The conditions that a row must satisfy to be in the index. All of them must be true. They do
     /// not contain the table's name; see [`bare`].
     pub condition: Vec<Expr>,
+}
+
+impl IndexKeys {
+    /// Returns the vector of which the entries have codes.
+    pub fn vector(&self) -> Option<&Expr> {
+        let part = self.searched.as_ref()?;
+        matches!(part.data_type, DataType::Opaque(of) if of == OpaqueType::VECTOR)
+            .then_some(&part.expr)
+    }
 }
 
 /// The keys of a table.
@@ -77,6 +89,8 @@ pub struct TableKeys {
     pub indexes: Vec<IndexKeys>,
     /// The indexes that would be among these if they were not stale. ON CONFLICT can name them.
     pub stale: Vec<IndexKeys>,
+    /// The usable indexes of documents and vectors. They are in neither of the other lists.
+    pub searches: Vec<IndexKeys>,
 }
 
 /// Plans an expression over the columns of a table, given as the SQL text in the definition of the
@@ -130,10 +144,12 @@ impl TableKeys {
         let primary_key: Vec<KeyPart> = columns.map(part).collect::<Result<_>>()?;
         let is_usable =
             |index: &&Index| index.is_complete() && !index.all_owners && index.has_entries();
-        let (mut indexes, mut stale) = (Vec::new(), Vec::new());
+        let (mut indexes, mut stale, mut searches) = (Vec::new(), Vec::new(), Vec::new());
         for index in table.indexes.iter().filter(is_usable) {
             let keys = index_keys(plan, table, index, &primary_key)?;
             match index.staleness {
+                None if index.is_filled => searches.extend(keys),
+                Some(_) if index.is_filled => {}
                 None => indexes.extend(keys),
                 Some(_) => stale.extend(keys),
             }
@@ -142,6 +158,7 @@ impl TableKeys {
             primary_key,
             indexes,
             stale,
+            searches,
         })
     }
 }
@@ -167,7 +184,7 @@ fn index_keys(
             }
             Indexed::Expression(text) => {
                 let part = of_text(plan, table, text, order)?;
-                part.filter(|part| index.supports_expression(part.data_type))
+                part.filter(|part| index.is_filled || index.supports_expression(part.data_type))
             }
         };
         let Some(mut part) = part else {
@@ -180,7 +197,8 @@ fn index_keys(
         }
         parts.push(part);
     }
-    let mut condition = match &index.condition {
+    let searched = parts.pop_if(|_| index.is_filled);
+    let mut condition = match index.predicate() {
         Some(text) => match of_text(plan, table, text, KeyOrder::default())? {
             Some(condition) => split_conjunction_owned(condition.expr),
             None => return Ok(None),
@@ -192,12 +210,15 @@ fn index_keys(
     let has_key = parts
         .iter()
         .any(|part| key.iter().any(|of| of.expr == part.expr));
-    let rest = key.iter().filter(|_| !index.unique && !has_key);
+    let rest = key
+        .iter()
+        .filter(|_| !index.unique && !has_key && !index.is_filled);
     Ok(Some(IndexKeys {
         entry: parts.iter().chain(rest).cloned().collect(),
         id: index.id,
         name: index.name.clone(),
         unique: index.unique,
+        searched,
         parts,
         condition,
     }))

@@ -1,6 +1,7 @@
 //! Converts bounds to the ranges of one key: the primary key, or an index.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use datafusion::logical_expr::Expr;
 use storage::KeyRange;
@@ -11,6 +12,7 @@ use types::value::Value;
 use super::bounds::{self, Allowed};
 use super::keys::{IndexKeys, KeyPart};
 use super::row_reader::RowAccess;
+use super::search::Sieve;
 use crate::limits::RANGES_MAX;
 
 /// A lookup of at most this many unique values is preferred to all others.
@@ -67,6 +69,8 @@ pub struct Lookup<'a> {
     pub single: usize,
     /// The limits for the first part that is not listed.
     pub limits: Vec<Allowed>,
+    /// The conditions for the document or vector of a search index. The ranges ignore them.
+    pub sieve: Option<Arc<Sieve>>,
     /// True if each prefix has at most one row.
     is_unique: bool,
 }
@@ -87,6 +91,7 @@ impl<'a> Lookup<'a> {
             listed: 0,
             single: 0,
             limits: Vec::new(),
+            sieve: None,
             is_unique: !parts.is_empty() && index.is_none_or(|index| index.unique),
         };
         for (at, part) in parts.iter().enumerate() {
@@ -121,6 +126,19 @@ impl<'a> Lookup<'a> {
         lookup
     }
 
+    /// Adds the sieve that a search index needs. Returns `None` if the filters have none for it, or
+    /// if that needs more than `most` ranges.
+    pub fn sifted<'e>(
+        mut self,
+        filters: impl IntoIterator<Item = &'e Expr>,
+        most: usize,
+    ) -> Option<Lookup<'a>> {
+        if let Some(index) = self.index.filter(|index| index.searched.is_some()) {
+            self.sieve = Some(Sieve::of(index, filters).filter(|of| of.suits(&self, most))?);
+        }
+        Some(self)
+    }
+
     /// Returns the ranges of keys, in ascending order.
     pub fn ranges(&self) -> Vec<KeyRange> {
         let prefixes = self.prefixes.iter();
@@ -133,6 +151,13 @@ impl<'a> Lookup<'a> {
             Some(next) => range(prefix, next.order, &self.limits),
             None => Some(KeyRange::prefix(prefix)),
         }
+    }
+
+    /// Returns true if one of the ranges has this key.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        let after = self.prefixes.partition_point(|of| of.as_slice() <= key);
+        let range = self.prefixes[..after].last().and_then(|of| self.range(of));
+        range.is_some_and(|range| range.contains(key))
     }
 
     fn has_range(&self) -> bool {
@@ -151,7 +176,7 @@ impl<'a> Lookup<'a> {
 
     /// Returns true if the lookup may find fewer rows than the table has.
     pub fn helps(&self) -> bool {
-        !self.bounded().is_empty() || !self.condition().is_empty()
+        !self.bounded().is_empty() || !self.condition().is_empty() || self.sieve.is_some()
     }
 
     /// Returns true if the lookup certainly finds very few rows.
@@ -165,7 +190,7 @@ impl<'a> Lookup<'a> {
         let is_direct = self.index.is_none();
         (
             self.is_point(),
-            self.listed,
+            self.listed + usize::from(self.sieve.is_some()),
             has_range,
             is_partial,
             is_direct,
@@ -182,6 +207,8 @@ impl<'a> Lookup<'a> {
         let mut condition = other.condition().iter();
         self.is_point()
             || (!other.is_point()
+                && self.sieve.is_none()
+                && other.sieve.is_none()
                 && are_among(&other.parts[..other.listed], &self.parts[..self.listed])
                 && are_among(other.bounded(), self.bounded())
                 && condition.all(|filter| self.condition().contains(filter)))
@@ -195,6 +222,7 @@ pub fn prefix(access: &RowAccess, index: Option<&IndexKeys>) -> Vec<u8> {
     };
     let kind = match index.unique {
         true => Kind::UniqueIndex,
+        false if index.searched.is_some() => Kind::Search,
         false => Kind::Index,
     };
     rows::index_owner_prefix(kind, access.table().storage_id(), index.id, access.owner())

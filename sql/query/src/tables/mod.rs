@@ -10,6 +10,7 @@
 //! - [`first_rows`] finds the operators that need only the first rows of a table. [`index_order`]
 //!   knows the ways that have their order, [`feed`] reads them in portions, and [`rounds`] runs the
 //!   operators for each portion.
+//! - [`search`] adds the indexes of documents and vectors to these ways and rounds.
 //! - [`join_lookups`] narrows the scans of a join to the partners of its other side.
 
 pub mod bounds;
@@ -28,5 +29,6 @@ pub mod rounds;
 pub mod row_filter;
 pub mod row_reader;
 mod scan;
+pub mod search;
 pub mod stored_rows;
 mod ways;

@@ -2,20 +2,27 @@
 //!
 //! This needs no statistics. It reads about as many keys of each way as the best one has.
 
+use std::ops::ControlFlow;
+
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use storage::keys::Kind;
-use storage::{Direction, KeyRange, Pair, Read};
+use storage::{Direction, KeyRange, Read};
 use types::schema::Table;
 
 use super::reader::Path;
-use super::row_reader::row_key_of_entry;
+use super::row_reader::{RowAccess, row_key_of_entry};
+use super::search::Sifting;
+use super::ways::{self, Way};
 
 /// Returns the number of keys for the next turn, after each way has read `done` keys. Each turn
 /// needs new iterators, so the turns grow.
 pub fn turn(done: usize) -> usize {
     (done / 4).max(8)
 }
+
+/// Receives a key and its stored value.
+type Each<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
 /// A path that is read in parts.
 pub struct Walk {
@@ -39,25 +46,21 @@ impl Walk {
     }
 
     /// Calls `each` with up to `count` further pairs. A range without pairs counts as one.
-    pub fn read(
-        &mut self,
-        read: &dyn Read,
-        mut count: usize,
-        each: &mut dyn FnMut(Pair) -> Result<()>,
-    ) -> Result<()> {
+    pub fn visit(&mut self, read: &dyn Read, mut count: usize, each: Each<'_>) -> Result<()> {
         while count > 0
             && let Some(mut range) = self.ranges.pop()
         {
-            let (mut taken, mut last) = (0_usize, None);
-            for pair in read.scan(&range, self.direction).take(count) {
-                let pair = pair?;
-                work::step(1)?;
+            let (mut taken, mut last, mut outcome) = (0_usize, None, Ok(()));
+            read.visit(&range, self.direction, &mut |key, stored| {
+                outcome = each(key, stored).and_then(|()| Ok(work::step(1)?));
                 taken += 1;
-                if taken == count {
-                    last = Some(pair.0.clone());
+                if taken < count && outcome.is_ok() {
+                    return ControlFlow::Continue(());
                 }
-                each(pair)?;
-            }
+                last = Some(key.to_vec());
+                ControlFlow::Break(())
+            })?;
+            outcome?;
             work::step(1)?;
             count -= taken.max(1);
             let Some(mut last) = last else { continue };
@@ -76,31 +79,62 @@ impl Walk {
     }
 }
 
-/// Collects the keys of the rows in some ranges of rows or of index entries.
+/// Collects the keys of the rows that a way finds.
 pub struct Runner {
+    /// The lookups without a sieve.
     walk: Walk,
+    /// The other lookups that have not ended.
+    siftings: Vec<Sifting>,
+    /// The prefix of the keys of the owner's rows.
+    prefix: Vec<u8>,
+    /// Total length of the turns so far.
+    allowed: usize,
+    /// True if the way reads a search index, which may name rows that no longer exist.
+    pub is_sifted: bool,
     /// The keys so far. They are not sorted, and may repeat.
     pub found: Vec<Vec<u8>>,
 }
 
 impl Runner {
-    pub fn new(ranges: Vec<KeyRange>) -> Runner {
+    pub fn new(access: &RowAccess, way: &Way<'_>) -> Runner {
+        let plain = way.0.iter().filter(|lookup| lookup.sieve.is_none());
         Runner {
-            walk: Walk::new(Path::rows(ranges)),
+            walk: Walk::new(Path::rows(ways::ranges(plain))),
+            siftings: way.0.iter().filter_map(Sifting::new).collect(),
+            prefix: access.prefix(),
+            allowed: 0,
+            is_sifted: way.is_sifted(),
             found: Vec::new(),
         }
     }
 
-    /// Reads up to `count` further keys. Returns true if it has found all rows.
+    /// Returns a runner for all rows of the owner.
+    pub fn whole(access: &RowAccess) -> Runner {
+        Runner {
+            walk: Walk::new(Path::rows(vec![KeyRange::prefix(&access.prefix())])),
+            ..Runner::new(access, &Way(Vec::new()))
+        }
+    }
+
+    /// Reads about `count` further keys. Returns true if it has found all rows.
     fn run(&mut self, read: &dyn Read, table: &Table, count: usize) -> Result<bool> {
-        self.walk.read(read, count, &mut |(key, stored)| {
-            self.found.push(match Kind::of(&key) {
-                Some(Kind::Row) => key,
-                _ => row_key_of_entry(table, &key, &stored)?,
+        // A sieve can find more rows than its turn allows, and then waits for the other runners.
+        self.allowed += count;
+        let mut left = count.min(self.allowed.saturating_sub(self.found.len()));
+        self.walk.visit(read, left, &mut |key, stored| {
+            self.found.push(match Kind::of(key) {
+                Some(Kind::Row) => key.to_vec(),
+                _ => row_key_of_entry(table, key, stored)?,
             });
             Ok(())
         })?;
-        Ok(self.walk.has_ended())
+        let mut add = |key: &[u8]| self.found.push([&self.prefix[..], key].concat());
+        while let Some(sifting) = self.siftings.last_mut()
+            && sifting.run(read, &mut left, &mut add)?
+        {
+            self.siftings.pop();
+        }
+        Ok(self.walk.has_ended() && self.siftings.is_empty() && self.found.len() <= self.allowed)
     }
 }
 

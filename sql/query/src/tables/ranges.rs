@@ -16,6 +16,7 @@ use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{self, Lookup};
 use super::race::{self, Runner};
 use super::row_reader::RowAccess;
+use super::search;
 use super::ways::{Choices, Way};
 use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX};
 
@@ -23,6 +24,8 @@ use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX};
 const ESTIMATED_ROWS: usize = 10_000;
 /// A table is read whole if it has fewer rows than this for each one that an index finds.
 const ROWS_PER_LOOKUP: u64 = 4;
+/// Number of rows that are read to estimate which part of a table a search finds.
+const SAMPLE_ROWS: usize = 64;
 
 /// The keys of the rows that a scan reads.
 #[derive(Clone, Debug)]
@@ -110,9 +113,15 @@ impl<'a> Search<'a> {
             let mut best = ways.iter().take_while(|way| rank(way) == rank(&ways[0]));
             best.find(|way| !is_plain(way)).cloned()
         };
-        let mut ways = Choices::new(access, keys, &with_policies(access, filters))?.helpful();
+        // Hidden rows decide which surplus rows a sieve finds, so it always needs the check.
+        let helpful = |filters: &[Expr]| -> Result<Vec<Way<'a>>> {
+            let mut ways = Choices::new(access, keys, filters)?.helpful();
+            ways.retain(|way| !way.is_sifted() || is_plain(way));
+            Ok(ways)
+        };
+        let mut ways = helpful(&with_policies(access, filters))?;
         if !ways.iter().all(is_plain) {
-            let own = Choices::new(access, keys, filters)?.helpful();
+            let own = helpful(filters)?;
             match alone(&ways).or_else(|| alone(&own)) {
                 Some(way) => ways = vec![way],
                 None => ways.retain(is_plain),
@@ -149,7 +158,8 @@ impl<'a> Search<'a> {
             true => way.ranges(),
             false => each_row(found),
         };
-        let ranges = match self.access.filter().is_some() && self.ways.len() > 1 {
+        let may_vary = self.ways.len() > 1 || way.is_sifted();
+        let ranges = match self.access.filter().is_some() && may_vary {
             true => self.on_all_ways(&ranges)?,
             false => Some(ranges),
         };
@@ -169,7 +179,9 @@ impl<'a> Search<'a> {
         mut ways: Vec<usize>,
         most: usize,
     ) -> Result<Option<Winner>> {
-        let runners = ways.iter().map(|at| Runner::new(self.ways[*at].ranges()));
+        let runners = ways
+            .iter()
+            .map(|at| Runner::new(self.access, &self.ways[*at]));
         let mut runners: Vec<Runner> = runners.collect();
         let mut done = 0;
         while done <= most && ways.iter().any(|at| !self.ways[*at].is_direct()) {
@@ -177,9 +189,14 @@ impl<'a> Search<'a> {
             if let Some(at) = race::winner(&mut runners, read, self.access.table(), count)? {
                 return Ok(Some((ways[at], runners.swap_remove(at).found)));
             }
-            if (done..done + count).contains(&ESTIMATED_ROWS) && self.access.filter().is_none() {
+            if done + count > ESTIMATED_ROWS && self.access.filter().is_none() {
                 for at in (0..ways.len()).rev() {
-                    if self.is_large_part(&self.ways[ways[at]])? {
+                    let way = &self.ways[ways[at]];
+                    let is_large = match way.is_sifted() {
+                        true => self.has_found_large_part(way, &runners[at].found)?,
+                        false => done <= ESTIMATED_ROWS && self.is_large_part(way)?,
+                    };
+                    if is_large {
                         ways.remove(at);
                         runners.remove(at);
                     }
@@ -206,6 +223,33 @@ impl<'a> Search<'a> {
         Ok(found * ROWS_PER_LOOKUP > self.read.file_bytes(&all)?)
     }
 
+    /// Estimates by a sample whether a search has already found so many rows that a scan is faster.
+    /// A scan that has to compute its documents never is.
+    fn has_found_large_part(&self, way: &Way<'_>, found: &[Vec<u8>]) -> Result<bool> {
+        let mut searched = way.0.iter().filter_map(|of| of.index?.searched.as_ref());
+        if found.len() < ESTIMATED_ROWS || searched.any(|part| part.is_computed) {
+            return Ok(false);
+        }
+        let read = self.read.unrecorded().unwrap_or(self.read);
+        let mut rows = KeyRange::prefix(&self.access.prefix());
+        let (all_bytes, sample) = (
+            read.file_bytes(&rows)?,
+            &found[found.len() / 2..][..SAMPLE_ROWS],
+        );
+        rows.start.clone_from(&sample[0]);
+        let (mut hits, mut bytes) = (0, 0);
+        for pair in read.scan(&rows, Direction::Forward).take(SAMPLE_ROWS) {
+            let (key, stored) = pair?;
+            hits += u64::from(sample.contains(&key));
+            bytes += stored.len();
+        }
+        let found_bytes = (bytes / SAMPLE_ROWS * found.len()) as u64;
+        Ok(
+            hits * ROWS_PER_LOOKUP > SAMPLE_ROWS as u64
+                && found_bytes * ROWS_PER_LOOKUP > all_bytes,
+        )
+    }
+
     /// Returns the visible rows in some ranges of rows or entries that all ways find. Returns
     /// `None` beyond [`LOOKUP_ROWS_MAX`] such rows.
     fn on_all_ways(&self, ranges: &[KeyRange]) -> Result<Option<Vec<KeyRange>>> {
@@ -225,7 +269,11 @@ impl<'a> Search<'a> {
                 continue;
             };
             let values = reader.values(&row)?.1;
-            if checks.iter().all(|check| check.finds(&key, &values)) {
+            let mut is_found = true;
+            for check in &checks {
+                is_found = is_found && check.finds(self.read, &key, &values)?;
+            }
+            if is_found {
                 found.push(key);
             }
             if found.len() > LOOKUP_ROWS_MAX {
@@ -236,16 +284,17 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Tests whether a way finds a row, without reading its indexes.
+/// Tests whether a way finds a row, without reading the entries of other rows.
 struct Check<'a> {
     access: &'a RowAccess,
     ranges: Vec<KeyRange>,
+    way: &'a Way<'a>,
     /// The indexes, each with the positions of its columns.
     indexes: Vec<(&'a IndexKeys, Vec<usize>)>,
 }
 
 impl<'a> Check<'a> {
-    fn new(access: &'a RowAccess, way: &Way<'a>) -> Option<Check<'a>> {
+    fn new(access: &'a RowAccess, way: &'a Way<'a>) -> Option<Check<'a>> {
         let mut indexes: Vec<(&IndexKeys, Vec<usize>)> = Vec::new();
         for lookup in &way.0 {
             if let Some(index) = lookup.index
@@ -257,24 +306,40 @@ impl<'a> Check<'a> {
         Some(Check {
             access,
             ranges: way.ranges(),
+            way,
             indexes,
         })
     }
 
-    fn finds(&self, key: &[u8], values: &[Value]) -> bool {
-        let has_entry = |(index, columns): &(&IndexKeys, Vec<usize>)| {
+    fn finds(&self, read: &dyn Snapshot, key: &[u8], values: &[Value]) -> Result<bool> {
+        for (index, columns) in &self.indexes {
             let mut entry = lookups::prefix(self.access, Some(*index));
             for (at, part) in columns.iter().zip(&index.entry) {
                 encoding::put_ordered(&mut entry, &values[*at], part.order);
             }
-            contain(&self.ranges, &entry)
+            if contain(&self.ranges, &entry)
+                && (index.searched.is_none() || self.sifts(read, entry, key)?)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(contain(&self.ranges, key))
+    }
+
+    /// Returns true if a row has an entry that begins with `head`, and a sieve admits it.
+    fn sifts(&self, read: &dyn Snapshot, mut head: Vec<u8>, row: &[u8]) -> Result<bool> {
+        head.extend_from_slice(&row[self.access.prefix().len()..]);
+        let Some(stored) = read.get(&head)? else {
+            return Ok(false);
         };
-        contain(&self.ranges, key) || self.indexes.iter().any(has_entry)
+        let payload = search::entry(&head, &stored)?.payload;
+        let mut lookups = self.way.0.iter().filter(|lookup| lookup.contains(&head));
+        Ok(lookups.any(|lookup| lookup.sieve.iter().all(|sieve| sieve.admits(payload))))
     }
 }
 
-/// Returns the positions of the columns of a lookup's index, if every row has an entry with their
-/// values.
+/// Returns the positions of the columns of a lookup's index, if a [`Check`] can tell by their
+/// values whether the lookup finds a row.
 fn columns(table: &Table, lookup: &Lookup<'_>) -> Option<Vec<usize>> {
     let position = |part: &KeyPart| {
         let named = part.expr.column_refs().into_iter().next()?;
@@ -282,7 +347,7 @@ fn columns(table: &Table, lookup: &Lookup<'_>) -> Option<Vec<usize>> {
         columns.position(|column| !part.is_computed && column.name == named.name)
     };
     let positions: Option<Vec<usize>> = lookup.parts.iter().map(position).collect();
-    positions.filter(|_| lookup.condition().is_empty())
+    positions.filter(|_| lookup.condition().is_empty() || lookup.sieve.is_some())
 }
 
 /// Returns true if a key is in one of the ranges, which are sorted and do not overlap.

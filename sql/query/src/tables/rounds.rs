@@ -6,9 +6,11 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::Session;
-use datafusion::common::{DFSchemaRef, Result, internal_err};
+use datafusion::common::cast::as_float64_array;
+use datafusion::common::{DFSchemaRef, Result, ScalarValue, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{
@@ -24,6 +26,7 @@ use datafusion::physical_plan::{
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
+use sql_functions::methods::Expression;
 use sql_functions::operator_without_expressions;
 
 use super::join_lookups::sides;
@@ -48,6 +51,8 @@ pub struct FirstRows {
     /// The scan has the same instance.
     first: Arc<First>,
     scope: Scope,
+    /// For an order by a distance, the score of a row of the input, and the vector of the query.
+    measures: Vec<Expr>,
 }
 
 impl FirstRows {
@@ -57,6 +62,18 @@ impl FirstRows {
             input,
             first,
             scope,
+            measures: Vec::new(),
+        });
+        LogicalPlan::Extension(Extension { node })
+    }
+
+    /// Returns the node for an order by a distance. `score` is the first term of the order.
+    pub(super) fn by_score(input: LogicalPlan, first: Arc<First>, score: Expr) -> LogicalPlan {
+        let node = Arc::new(FirstRows {
+            input: Arc::new(input),
+            measures: std::iter::once(score).chain(first.vector.clone()).collect(),
+            first,
+            scope: Scope::All,
         });
         LogicalPlan::Extension(Extension { node })
     }
@@ -76,18 +93,23 @@ impl UserDefinedLogicalNodeCore for FirstRows {
     }
 
     fn expressions(&self) -> Vec<Expr> {
-        Vec::new()
+        self.measures.clone()
     }
 
     fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FirstRows: limit={}", self.first.limit)
     }
 
-    fn with_exprs_and_inputs(&self, _: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> Result<Self> {
+    fn with_exprs_and_inputs(
+        &self,
+        measures: Vec<Expr>,
+        mut inputs: Vec<LogicalPlan>,
+    ) -> Result<Self> {
         Ok(FirstRows {
             input: Arc::new(inputs.swap_remove(0)),
             first: Arc::clone(&self.first),
             scope: self.scope,
+            measures,
         })
     }
 }
@@ -99,12 +121,12 @@ impl ExtensionPlanner for Planner {
     // This is the signature that `#[async_trait]` writes, see ADR 0066.
     fn plan_extension<'a, 'b, 'c, 'd, 'e, 'f, 'g, 'h, 'future>(
         &'a self,
-        _planner: &'b dyn PhysicalPlanner,
+        planner: &'b dyn PhysicalPlanner,
         node: &'c dyn UserDefinedLogicalNode,
         _logical_inputs: &'d [&'e LogicalPlan],
         inputs: &'f [Plan],
-        _session: &'g dyn Session,
-        _context: &'h PhysicalPlanningContext,
+        session: &'g dyn Session,
+        context: &'h PhysicalPlanningContext,
     ) -> BoxFuture<'future, Result<Option<Plan>>>
     where
         'a: 'future,
@@ -117,20 +139,26 @@ impl ExtensionPlanner for Planner {
         'h: 'future,
         Self: 'future,
     {
-        planned(node, inputs)
+        let compile =
+            |expr: &Expr| planner.create_physical_expr(expr, node.schema(), session, context);
+        planned(node, inputs, &compile)
     }
 }
 
 fn planned(
     node: &dyn UserDefinedLogicalNode,
     inputs: &[Plan],
+    compile: &dyn Fn(&Expr) -> Result<Expression>,
 ) -> BoxFuture<'static, Result<Option<Plan>>> {
     let plan = match (node.as_any().downcast_ref::<FirstRows>(), inputs) {
-        (Some(node), [input]) if node.scope == Scope::Sorted => Some(Arc::clone(input)),
-        (Some(node), [input]) => Some(Rounds::above(input, &node.first, node.scope)),
-        _ => None,
+        (Some(node), [input]) if node.scope == Scope::Sorted => Ok(Some(Arc::clone(input))),
+        (Some(node), [input]) => {
+            let measures: Result<Vec<Expression>> = node.measures.iter().map(compile).collect();
+            measures.map(|all| Some(Rounds::above(input, &node.first, node.scope, &all)))
+        }
+        _ => Ok(None),
     };
-    Box::pin(std::future::ready(Ok(plan)))
+    Box::pin(std::future::ready(plan))
 }
 
 /// The operator for a [`FirstRows`]. With [`Scope::EachRow`], the lookup of its join replaces it.
@@ -139,11 +167,13 @@ pub struct Rounds {
     pub(super) input: Plan,
     pub(super) first: Arc<First>,
     pub(super) scope: Scope,
+    /// See [`FirstRows`].
+    measures: Vec<Expression>,
     properties: Arc<PlanProperties>,
 }
 
 impl Rounds {
-    fn above(input: &Plan, first: &Arc<First>, scope: Scope) -> Plan {
+    fn above(input: &Plan, first: &Arc<First>, scope: Scope, measures: &[Expression]) -> Plan {
         // Each round has its own order.
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
@@ -155,8 +185,18 @@ impl Rounds {
             input: Arc::clone(input),
             first: Arc::clone(first),
             scope,
+            measures: measures.to_vec(),
             properties: Arc::new(properties),
         })
+    }
+
+    /// Computes the vector of the query. The sort reports an error, and only if it gets a row.
+    fn vector(&self) -> Option<ScalarValue> {
+        let vector = self.measures.get(1)?;
+        let options = RecordBatchOptions::new().with_row_count(Some(1));
+        let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &options);
+        let value = vector.evaluate(&row.ok()?).ok()?;
+        ScalarValue::try_from_array(&value.into_array(1).ok()?, 0).ok()
     }
 }
 
@@ -183,7 +223,12 @@ impl ExecutionPlan for Rounds {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
         match &children[..] {
-            [input] => Ok(Rounds::above(input, &self.first, self.scope)),
+            [input] => Ok(Rounds::above(
+                input,
+                &self.first,
+                self.scope,
+                &self.measures,
+            )),
             _ => internal_err!("the first rows must have exactly one input"),
         }
     }
@@ -201,9 +246,12 @@ impl ExecutionPlan for Rounds {
             is_repeated: !sides::has_costly_partner(&self.input, &self.first)?,
             input: Arc::clone(&self.input),
             first: Arc::clone(&self.first),
-            progress: Arc::default(),
+            progress: Arc::new(Mutex::new(Progress {
+                vector: self.vector(),
+                ..Progress::default()
+            })),
+            score: self.measures.first().cloned(),
             rows: None,
-            is_last: false,
             context,
         };
         let rows = running.start(scan, running.portion())?;
@@ -223,11 +271,12 @@ struct Running {
     input: Plan,
     first: Arc<First>,
     progress: Arc<Mutex<Progress>>,
+    /// The first term of an order by a distance.
+    score: Option<Expression>,
     /// The rows of the current round.
     rows: Option<SendableRecordBatchStream>,
     /// False if each round takes so long that the second one should have all other rows.
     is_repeated: bool,
-    is_last: bool,
     context: Arc<TaskContext>,
 }
 
@@ -242,29 +291,46 @@ impl Running {
     }
 
     /// Returns the rows of the table for the next round, or `None` if no more are needed.
-    fn next_source(&mut self) -> Option<Source> {
+    fn next_source(&self) -> Option<Source> {
         let mut progress = lock(&self.progress);
         // If no operator has asked for the portion, the result does not depend on the table.
         let is_taken = std::mem::take(&mut progress.is_taken);
-        if self.is_last || !is_taken || progress.found >= self.first.limit {
+        let has_enough = progress.found >= self.first.limit;
+        let (has_ended, is_too_long) = match (&progress.nearest, &progress.feed) {
+            (Some(nearest), _) => (nearest.has_ended, nearest.is_too_long()),
+            (_, Some((feed, _))) => (has_enough || feed.has_ended(), feed.is_too_long()),
+            (None, None) => return None,
+        };
+        if !is_taken || has_ended {
             return None;
         }
-        let (feed, _) = progress
-            .feed
-            .as_ref()
-            .filter(|(feed, _)| !feed.has_ended())?;
-        if self.is_repeated && !feed.is_too_long() {
+        if (self.is_repeated || has_enough) && !is_too_long {
             return Some(self.portion());
         }
-        let (feed, _) = progress.feed.take()?;
-        self.is_last = true;
-        Some(Source::Rest(Arc::new(feed.into_seen())))
+        let seen = match progress.nearest.take() {
+            Some(nearest) => nearest.seen,
+            None => progress.feed.take()?.0.into_seen(),
+        };
+        Some(Source::Rest(Arc::new(seen)))
+    }
+
+    /// Records rows that the query has found.
+    fn record(&self, batch: &RecordBatch) -> Result<()> {
+        let mut progress = lock(&self.progress);
+        progress.found += batch.num_rows();
+        if let (Some(nearest), Some(score)) = (&mut progress.nearest, &self.score) {
+            let scores = score.evaluate(batch)?.into_array(batch.num_rows())?;
+            for score in as_float64_array(&scores)? {
+                nearest.found(score);
+            }
+        }
+        Ok(())
     }
 
     async fn next_batch(mut self) -> Result<Option<(RecordBatch, Running)>> {
         while let Some(rows) = &mut self.rows {
             if let Some(batch) = rows.try_next().await? {
-                lock(&self.progress).found += batch.num_rows();
+                self.record(&batch)?;
                 return Ok(Some((batch, self)));
             }
             self.rows = None;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{Column, Result, internal_err};
+use datafusion::common::{Column, Result, ScalarValue, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
@@ -29,8 +29,10 @@ use super::index_order::{Order, Ordered};
 use super::provider::StoredTable;
 use super::ranges;
 use super::reader::{FoundRow, Path, Reader};
+use super::search::nearest::{Approach, Nearest};
 use super::ways::{Choices, Way, all_keys};
 use crate::corrections::failure::boxed;
+use crate::limits::RANGES_MAX;
 
 pub type Plan = Arc<dyn ExecutionPlan>;
 
@@ -39,6 +41,8 @@ pub type Plan = Arc<dyn ExecutionPlan>;
 pub struct First {
     pub order: Order,
     pub limit: usize,
+    /// Set if the order is by the distance from this vector.
+    pub vector: Option<Expr>,
 }
 
 /// The state of a query that reads a table in portions; see [`super::rounds`].
@@ -46,6 +50,10 @@ pub struct First {
 pub struct Progress {
     /// `None` before the first portion, and if no key has the order.
     pub feed: Option<(Feed, Places)>,
+    /// The value of [`First::vector`].
+    pub vector: Option<ScalarValue>,
+    /// Takes the place of the feed if the order is by a distance.
+    pub nearest: Option<Nearest>,
     /// Number of rows that the query has returned.
     pub found: usize,
     /// True if the scan has taken the portion of this round.
@@ -175,11 +183,24 @@ impl TableScan {
         Ordered::new(&self.stored.access, &self.stored.keys, filters, order).map_err(boxed)
     }
 
+    /// Returns the index that has the order, if that is by a distance.
+    fn approach<'a>(&'a self, first: &'a First) -> Result<Option<Approach<'a>>> {
+        let (Some(_), Order::By(terms)) = (&first.vector, &first.order) else {
+            return Ok(None);
+        };
+        let StoredTable { access, keys, .. } = &self.stored;
+        Approach::new(access, keys, &self.filters, &terms[0]).map_err(boxed)
+    }
+
     /// Returns the number of rows that the query needs, if the scan returns only a portion.
     pub(super) fn portion(&self) -> Result<Option<usize>> {
         let Source::Portion(first, progress) = &self.stored.source else {
             return Ok(None);
         };
+        if self.approach(first)?.is_some() {
+            // Even the first row costs a pass over all codes.
+            return Ok(Some(first.limit.max(RANGES_MAX / 2)));
+        }
         let has_feed = lock(progress).feed.is_some();
         let has_order = has_feed || self.ordered(&self.filters, &first.order)?.is_some();
         Ok(has_order.then_some(first.limit))
@@ -248,9 +269,19 @@ impl TableScan {
     ) -> Result<Option<Vec<FoundRow>>> {
         let read = &*self.stored.read;
         progress.is_taken = true;
+        if let Some(vector) = progress.vector.take()
+            && let Some(approach) = self.approach(first)?
+        {
+            let started = approach.start(read, &self.stored.access, &vector, first.limit);
+            progress.nearest = started.map_err(boxed)?;
+        }
+        if first.vector.is_some() {
+            let rows = progress.nearest.as_mut().map(|of| of.next_rows(read));
+            return rows.transpose().map_err(boxed);
+        }
         if progress.feed.is_none()
             && let Some(ordered) = self.ordered(&self.filters, &first.order)?
-            && let Some(feed) = Feed::new(read, ordered)
+            && let Some(feed) = Feed::new(read, &self.stored.access, ordered)
         {
             let places = Places::new(read, &self.stored.access, &first.order).map_err(boxed)?;
             progress.feed = Some((feed, places));
@@ -296,6 +327,11 @@ impl TableScan {
             && let Some(ordered) = self.ordered(&self.filters, &first.order)?
         {
             return Ok(named(ordered.indexes()) + ", first_rows");
+        }
+        if let Source::First(first) = &self.stored.source
+            && let Some(approach) = self.approach(first)?
+        {
+            return Ok(named(Way(vec![approach.lookup]).indexes()) + ", first_rows");
         }
         let ((path, indexes), access) = (self.path()?, &self.stored.access);
         let rows = match path.ranges == [KeyRange::prefix(&access.prefix())] {

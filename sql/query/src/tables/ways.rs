@@ -14,6 +14,7 @@ use super::implied;
 use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{Lookup, PartBounds};
 use super::row_reader::RowAccess;
+use super::search::Sieve;
 use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX, WAYS_MAX};
 
 /// Lookups that together find every row that passes the filters. An OR needs one for each operand.
@@ -23,16 +24,7 @@ pub struct Way<'a>(pub Vec<Lookup<'a>>);
 impl Way<'_> {
     /// Returns the ranges of rows and of index entries. They are sorted and do not overlap.
     pub fn ranges(&self) -> Vec<KeyRange> {
-        let mut all: Vec<KeyRange> = self.0.iter().flat_map(Lookup::ranges).collect();
-        all.sort_unstable_by(|a, b| a.start.cmp(&b.start));
-        all.dedup_by(|next, last| {
-            let overlaps = last.contains(&next.start);
-            if overlaps {
-                last.end = last.end.take().zip(next.end.take()).map(|(a, b)| a.max(b));
-            }
-            overlaps
-        });
-        all
+        ranges(self.0.iter())
     }
 
     /// Returns the names of the indexes that the way reads.
@@ -42,6 +34,11 @@ impl Way<'_> {
         names.sort_unstable();
         names.dedup();
         names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns true if the way reads a search index.
+    pub fn is_sifted(&self) -> bool {
+        self.0.iter().any(|lookup| lookup.sieve.is_some())
     }
 
     /// Returns true if the way reads no index.
@@ -57,6 +54,20 @@ impl Way<'_> {
             (own, others) => own.iter().zip(others).all(|(a, b)| a.replaces(b)),
         }
     }
+}
+
+/// Returns the ranges of some lookups, as [`Way::ranges`] does.
+pub fn ranges<'l, 'a: 'l>(lookups: impl Iterator<Item = &'l Lookup<'a>>) -> Vec<KeyRange> {
+    let mut all: Vec<KeyRange> = lookups.flat_map(Lookup::ranges).collect();
+    all.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+    all.dedup_by(|next, last| {
+        let overlaps = last.contains(&next.start);
+        if overlaps {
+            last.end = last.end.take().zip(next.end.take()).map(|(a, b)| a.max(b));
+        }
+        overlaps
+    });
+    all
 }
 
 /// The lookups that some filters allow. The filters must not contain the table's name; see
@@ -96,26 +107,31 @@ impl<'a, 'f> Choices<'a, 'f> {
             branches: each.into_iter().map(branch).collect(),
             filters,
         };
-        for key @ (index, parts) in all_keys(keys) {
+        for key @ (index, parts) in with_searches(keys) {
             let condition = index.into_iter().flat_map(|index| &index.condition);
             let is_open = |needed: &&Expr| !filters.iter().any(|of| implied::implies(of, needed));
             let open: Vec<&Expr> = condition.filter(is_open).collect();
             let common = PartBounds::of(parts, filters);
             if open.is_empty() {
                 let lookup = Lookup::new(access, key, &[&common[..]], LOOKUP_ROWS_MAX);
-                choices.common.push(lookup);
+                choices
+                    .common
+                    .extend(lookup.sifted(filters, LOOKUP_ROWS_MAX));
             }
             for Branch { filters, lookups } in &mut choices.branches {
                 work::step(1)?;
                 let is_met = |needed: &&Expr| filters.iter().any(|of| implied::implies(of, needed));
                 let own = PartBounds::of(parts, filters.iter().copied());
                 let first = own.iter().position(PartBounds::excludes_values);
-                if !open.iter().all(is_met) || (first.is_none() && open.is_empty()) {
+                let sieve = index.and_then(|index| Sieve::of(index, filters.iter().copied()));
+                let is_special = !open.is_empty() || sieve.is_some();
+                if !open.iter().all(is_met) || (first.is_none() && !is_special) {
                     continue;
                 }
                 let lookup = Lookup::new(access, key, &[&common[..], &own[..]], most);
-                if !open.is_empty() || first.is_some_and(|at| at < lookup.bounded().len()) {
-                    lookups.push(lookup);
+                if is_special || first.is_some_and(|at| at < lookup.bounded().len()) {
+                    let all = filters.iter().copied().chain(choices.filters);
+                    lookups.extend(lookup.sifted(all, most));
                 }
             }
         }
@@ -192,11 +208,18 @@ pub fn all_keys(keys: &TableKeys) -> impl Iterator<Item = (Option<&IndexKeys>, &
     std::iter::once((None, &keys.primary_key[..])).chain(indexes)
 }
 
+/// Returns [`all_keys`], and the search indexes with their leading parts.
+fn with_searches(keys: &TableKeys) -> impl Iterator<Item = (Option<&IndexKeys>, &[KeyPart])> {
+    let searches = keys.searches.iter().rev();
+    all_keys(keys).chain(searches.map(|index| (Some(index), &index.parts[..])))
+}
+
 /// Returns true if a filter can narrow the keys to read.
 pub fn narrows(keys: &TableKeys, filter: &Expr) -> bool {
     let is_useful = |(index, parts): (Option<&IndexKeys>, &[KeyPart])| {
         let mut conditions = index.into_iter().flat_map(|index| &index.condition);
         !bounds(parts, filter).is_empty()
+            || index.is_some_and(|index| Sieve::of(index, [filter]).is_some())
             || conditions.any(|condition| implied::implies(filter, condition))
     };
     let operands = split_binary(filter, Operator::Or);
@@ -204,7 +227,7 @@ pub fn narrows(keys: &TableKeys, filter: &Expr) -> bool {
         let mut conjuncts = split_conjunction(operand).into_iter();
         conjuncts.any(|conjunct| narrows(keys, conjunct))
     };
-    all_keys(keys).any(is_useful) || (operands.len() > 1 && operands.iter().all(is_narrowing))
+    with_searches(keys).any(is_useful) || (operands.len() > 1 && operands.iter().all(is_narrowing))
 }
 
 /// Returns the alternatives that the ORs among some conjuncts leave, each as a list of filters.
@@ -248,6 +271,6 @@ fn is_list(keys: &TableKeys, operands: &[&Expr]) -> bool {
         split_conjunction(operand).len() == 1
             && matches!(&bounds[..], [only] if matches!(only.allows, Allowed::OneOf(_)))
     };
-    let mut parts = all_keys(keys).flat_map(|(_, parts)| parts);
+    let mut parts = with_searches(keys).flat_map(|(_, parts)| parts);
     parts.any(|part| operands.iter().all(|operand| lists(part, operand)))
 }

@@ -7,13 +7,16 @@ use sql_catalog::catalog::{unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_query::{Chunk, ChunkSize, RowAccess, SystemReason, row_key_of_entry, rows_from};
 use storage::keys::{Kind, rows as keys};
-use storage::{Direction, KeyRange};
+use storage::{Direction, KeyRange, search};
 use types::command::BuiltEntry;
 use types::ids::{IndexId, JobId};
 use types::schema::Table;
 
 use super::StepResult;
-use crate::limits::{JOB_BUILD_BYTES, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS, JOB_BUILD_ROWS};
+use crate::limits::{
+    JOB_BUILD_BYTES, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS, JOB_BUILD_ROWS,
+    SEARCHED_ROWS_AT_ONCE,
+};
 use crate::plan::context::Context;
 use crate::plan::schema::indexes::IndexBuilder;
 
@@ -33,11 +36,15 @@ pub(super) fn build(
     };
     let mut taken = BTreeSet::new();
     let mut bytes = 0;
+    // The entries of few texts fill a step, and those of further rows would be computed in vain.
     let size = ChunkSize {
-        rows: JOB_BUILD_READ_ROWS,
+        rows: match table.indexes[number].is_filled {
+            true => SEARCHED_ROWS_AT_ONCE,
+            false => JOB_BUILD_READ_ROWS,
+        },
         bytes: JOB_BUILD_READ_BYTES,
     };
-    for _ in (0..rows).step_by(JOB_BUILD_READ_ROWS) {
+    for _ in (0..rows).step_by(size.rows) {
         let Some(next) = result.next.take() else {
             break;
         };
@@ -57,7 +64,7 @@ pub(super) fn build(
             if entry.is_unique {
                 let is_free = taken.insert(entry.key.clone())
                     && match context.snapshot().get(&entry.key)? {
-                        Some(stored) => versioned(&entry.key, &stored)?.1 == entry.primary_key,
+                        Some(stored) => versioned(&entry.key, &stored)?.1 == entry.value,
                         None => true,
                     };
                 if !is_free {
@@ -69,9 +76,12 @@ pub(super) fn build(
                 version_index: row.version.index,
                 version_ordinal: row.version.ordinal,
                 key: entry.key.into(),
-                primary_key: entry.primary_key.into(),
+                primary_key: entry.value.into(),
             };
-            bytes += entry.encoded_len();
+            bytes += match table.indexes[number].is_filled {
+                true => entry.row_key.len() + search::size(&entry.key, &entry.primary_key),
+                false => entry.encoded_len(),
+            };
             result.entries.push(entry);
         }
     }
@@ -110,11 +120,7 @@ pub(super) fn rebuild(
 /// Removes those of the next entries that no row has. The first row follows the last entry.
 fn prune(context: &Context<'_>, table: &Table, number: usize, next: &[u8]) -> Result<StepResult> {
     let (index, read) = (&table.indexes[number], context.snapshot());
-    let kind = if index.unique {
-        Kind::UniqueIndex
-    } else {
-        Kind::Index
-    };
+    let kind = keys::index_kind(index);
     let mut range = KeyRange::prefix(&keys::index_prefix(kind, table.storage_id(), index.id));
     range.start = range.start.max(next.to_vec());
     let mut result = StepResult {
@@ -142,7 +148,7 @@ fn prune(context: &Context<'_>, table: &Table, number: usize, next: &[u8]) -> Re
     let right: BTreeSet<_> = right
         .iter()
         .flatten()
-        .map(|of| (&of.key[..], &of.primary_key[..]))
+        .map(|of| (&of.key[..], &of.value[..]))
         .collect();
     for (key, stored) in &entries {
         let (version, row) = versioned(key, stored)?;

@@ -418,13 +418,17 @@ fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
             }
         }
         JobWork::RebuildIndexes => {
-            for index in table
-                .indexes
-                .iter_mut()
-                .filter(|of| of.rebuilt_by == Some(job.id))
-            {
-                index.rebuilt_by = None;
+            for at in 0..table.indexes.len() {
+                let index = &mut table.indexes[at];
+                if index.rebuilt_by.take_if(|id| *id == job.id).is_none() {
+                    continue;
+                }
                 index.staleness = index.staleness.and((!is_done).then_some(Staleness::Failed));
+                // No constraint needs such an index, so it should not go on refusing rows.
+                if index.is_filled && index.staleness.take().is_some() {
+                    index.is_filled = false;
+                    indexes::remove_entries(draft, table, &table.indexes[at]);
+                }
             }
         }
         JobWork::CheckNotNull => {

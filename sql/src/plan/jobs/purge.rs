@@ -62,7 +62,7 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         FileUse => Some(Erasure::FileUse),
         Job => Some(Erasure::Job),
         // These go with the rows, which are found by their owner.
-        Row | Index | UniqueIndex | UserBytes => None,
+        Row | Index | UniqueIndex | Search | Posting | Pending | UserBytes => None,
         // These go with their message or response. An item of a queue has the error of a nack.
         QueueIndex | Cancel | Segment | Lease | Deadline | IdempotencyAge => None,
         // The statement itself removes these.
@@ -123,14 +123,17 @@ pub(super) fn step(
     }
     for table in context.search_tables()? {
         let own = KeyRange::prefix(&rows::owner_prefix(table.record.storage_id(), Some(user)));
-        if !table.record.kind.has_owner() || table.record.is_relayed() || !has_keys(&**read, &own)?
-        {
+        if !table.record.kind.has_owner() || table.record.is_relayed() {
+            continue;
+        }
+        let has_rows = has_keys(&**read, &own)?;
+        if !has_rows && !has_pending_rows(&**read, &table.record, user)? {
             continue;
         }
         if table.record.rewrite.is_some() {
             // That job would bring back the rows that it has already copied.
             result.waits = true;
-        } else if table.record.indexes.iter().any(|index| index.all_owners) {
+        } else if has_rows && table.record.indexes.iter().any(|index| index.all_owners) {
             return remove_some(&context, &table, own, next);
         } else {
             result.draft.expect_unchanged(&table);
@@ -140,6 +143,17 @@ pub(super) fn step(
     }
     result.next = searched().next().map(|(kind, _)| kind.prefix());
     Ok(result)
+}
+
+/// Returns true if an index may still have the words of rows that the user has deleted.
+fn has_pending_rows(read: &dyn Read, table: &Table, user: &str) -> storage::Result<bool> {
+    for index in table.indexes.iter().filter(|index| index.is_filled) {
+        let own = rows::index_owner_prefix(Kind::Pending, table.storage_id(), index.id, Some(user));
+        if has_keys(read, &KeyRange::prefix(&own))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn has_keys(read: &dyn Read, range: &KeyRange) -> storage::Result<bool> {

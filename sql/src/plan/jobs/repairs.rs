@@ -1,8 +1,9 @@
 //! Plans the repairs that no statement waits for.
 //!
-//! The leader starts the job of each stale index. After an upgrade, it also searches the state once
-//! for what earlier releases may have left: stale indexes without a mark, entries of indexes that
-//! do not exist, and scheduled messages without a row. The state has the position of this search.
+//! The leader starts the job of each stale index, and catches up on the pending rows of the indexes
+//! of texts. After an upgrade, it also searches the state once for what earlier releases may have
+//! left: stale indexes without a mark, entries of indexes that do not exist, and scheduled messages
+//! without a row. The state has the position of this search.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,16 +12,17 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
-use storage::check::Fields;
+use storage::check::{Fields, under};
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read, Snapshot};
 use types::Feature;
+use types::command::{CatchUp, CommandKind};
 use types::ids::{TableId, WallTimeUs};
 use types::job::{Job, JobWork};
 use types::schema::{Role, Staleness, Table};
 
-use crate::limits::REPAIR_STEP_MAX;
+use crate::limits::{CATCH_UP_BYTES, REPAIR_STEP_MAX};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::schema::{reindex, stale_indexes};
@@ -39,7 +41,7 @@ impl Planner {
         let (tables, from) = (context.search_tables()?, position(&**read)?);
         let mut draft = Draft::default();
         draft.require(Feature::StaleIndexes);
-        if !start_rebuild(&context, &mut draft, &tables)? {
+        if !start_rebuild(&context, &mut draft, &tables)? && !catch_up(&**read, &mut draft)? {
             if from == meta::ALL_REPAIRED {
                 return Ok(None);
             }
@@ -76,6 +78,17 @@ fn set_position(read: &dyn Read, draft: &mut Draft, next: Vec<u8>) -> storage::R
     draft.expect([key_unchanged(read, meta::repaired().into())?]);
     draft.put(meta::repaired(), next);
     Ok(())
+}
+
+/// Updates the postings of some pending rows. Returns false if there are none.
+fn catch_up(read: &dyn Read, draft: &mut Draft) -> storage::Result<bool> {
+    let first = under(read, &Kind::Pending.prefix()).next().transpose()?;
+    if first.is_some() {
+        draft.command(CommandKind::CatchUp(CatchUp {
+            bytes: CATCH_UP_BYTES,
+        }));
+    }
+    Ok(first.is_some())
 }
 
 /// Starts the job of one stale index. Returns false if there is none that can start.

@@ -2,11 +2,14 @@
 
 use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
+use sql_catalog::work;
 use sql_query::owner;
-use storage::user_bytes::{ByteLimit, exceeded, row_size};
+use storage::user_bytes::{ByteLimit, exceeded, record_size};
 use types::command::{CommandKind, UseBytes};
 use types::schema::{Role, Table};
 
+use super::index_entries::IndexEntry;
+use super::{NewRow, OldRow, RowWriter};
 use crate::plan::context::Context;
 use crate::plan::draft::Draft;
 
@@ -36,22 +39,21 @@ pub(in crate::plan) fn command(context: &Context<'_>, table: &Table) -> Result<O
     }))
 }
 
-/// Adds the [`command`], if there is one. `old` and `new` are the keys and bytes of the changed
-/// rows, and `is_copy` is true if a job copies the table.
+/// Adds the [`command`], if there is one. `growth` returns the change of the [`size`], and
+/// `is_copy` is true if a job copies the table.
 ///
 /// # Errors
 /// `VALUE_TOO_LARGE` if a copy exceeds the limit. Apply checks the other statements.
-pub(in crate::plan) fn declare<'r>(
+pub(in crate::plan) fn declare(
     context: &Context<'_>,
     draft: &mut Draft,
     (table, is_copy): (&Table, bool),
-    old: impl Iterator<Item = (&'r [u8], &'r [u8])>,
-    new: impl Iterator<Item = (&'r [u8], &'r [u8])>,
+    growth: impl FnOnce() -> Result<i64>,
 ) -> Result<()> {
     let Some(mut used) = command(context, table)? else {
         return Ok(());
     };
-    used.growth = size(new) - size(old);
+    used.growth = growth()?;
     if used.growth == 0 {
         return Ok(());
     }
@@ -65,7 +67,48 @@ pub(in crate::plan) fn declare<'r>(
     Ok(())
 }
 
-fn size<'r>(rows: impl Iterator<Item = (&'r [u8], &'r [u8])>) -> i64 {
-    let sizes = rows.map(|(key, row)| row_size(key, row));
+/// Returns the bytes that some keys and values count for.
+pub(in crate::plan) fn size<'r>(rows: impl Iterator<Item = (&'r [u8], &'r [u8])>) -> i64 {
+    let sizes = rows.map(|(key, row)| record_size(key, row));
     sizes.fold(0, i64::saturating_add_unsigned)
+}
+
+impl RowWriter<'_> {
+    /// Declares the growth of the changed rows, and of their entries of texts and vectors.
+    pub(super) fn declare_growth(
+        &mut self,
+        old: &[Option<OldRow<'_>>],
+        new: &[Option<NewRow>],
+    ) -> Result<()> {
+        let (table, mut draft) = (&*self.prepared.table, Draft::default());
+        let counts = |entry: &&IndexEntry| table.indexes[entry.index].is_filled;
+        let bytes = |key: &[u8], value: &[u8]| size([(key, value)].into_iter());
+        declare(self.context, &mut draft, (table, self.copies_rows), || {
+            let mut growth = 0;
+            for NewRow {
+                key, row, entries, ..
+            } in new.iter().flatten()
+            {
+                let entries = entries.iter().filter(counts);
+                growth += bytes(key, row) + size(entries.map(|of| (&of.key[..], &of.value[..])));
+            }
+            for OldRow { row, entries } in old.iter().flatten() {
+                growth -= bytes(&row.key, &row.row);
+                let row = [self.indexed(&row.values, &row.key)];
+                for at in entries.iter().filter(counts).map(|entry| entry.index) {
+                    match self.prepared.indexes[at]
+                        .whole_entries(table, at, &row)
+                        .as_deref()
+                    {
+                        Ok([Some(entry)]) => growth -= bytes(&entry.key, &entry.value),
+                        // A row that is older than its index can have a text that is too long.
+                        _ => work::step(1)?,
+                    }
+                }
+            }
+            Ok(growth)
+        })?;
+        self.draft.append(draft);
+        Ok(())
+    }
 }

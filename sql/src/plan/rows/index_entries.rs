@@ -8,16 +8,20 @@ use sql_syntax::names::last_part;
 use sql_syntax::parse;
 use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::{self, BinaryOperator, CastKind, Expr, Ident, ObjectName};
-use storage::keys::rows as keys;
+use storage::keys::{Kind, rows as keys};
+use storage::search;
 use types::schema::{Index, Indexed, KeyOrder, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::changes::{check_key, key_detail, unique_violation};
+use super::searched::Searched;
 
 /// An index entry of a row.
 pub(in crate::plan) struct IndexEntry {
     pub key: Vec<u8>,
+    /// Empty unless the entry is from [`PreparedIndex::whole_entries`].
+    pub value: Vec<u8>,
     /// True if no other row may have the same key.
     pub is_unique: bool,
     /// Position of the index in the table's definition.
@@ -38,6 +42,10 @@ pub(in crate::plan) struct PreparedIndex {
     values: Vec<(Source, KeyOrder)>,
     expressions: Vec<CompiledExpr>,
     condition: Option<CompiledExpr>,
+    /// The last value of a filled index. It is not among `values`.
+    searched: Option<Searched>,
+    /// The types of all columns and expressions, in order.
+    pub value_types: Vec<DataType>,
     /// The columns and expressions, for error messages.
     names: Vec<String>,
 }
@@ -90,9 +98,11 @@ impl PreparedIndex {
             values: Vec::with_capacity(index.columns.len()),
             expressions: Vec::new(),
             condition: None,
+            searched: None,
+            value_types: Vec::new(),
             names: Vec::with_capacity(index.columns.len()),
         };
-        for (indexed, order) in index.keys() {
+        for ((indexed, order), count) in index.keys().zip(1..) {
             let value = match indexed {
                 Indexed::Column(id) => {
                     let mut columns = table.columns.iter();
@@ -100,6 +110,7 @@ impl PreparedIndex {
                         continue;
                     };
                     prepared.names.push(table.columns[at].name.clone());
+                    prepared.value_types.push(table.columns[at].data_type);
                     match table.columns[at].data_type {
                         DataType::Json => Source::Json,
                         _ => Source::Column(at),
@@ -108,11 +119,17 @@ impl PreparedIndex {
                 Indexed::Expression(text) => {
                     let problem = "functions in index expression must be immutable";
                     let expression = compile(text, problem)?;
-                    check_type(text, expression.data_type(), index)?;
+                    check_type(
+                        text,
+                        expression.data_type(),
+                        index,
+                        count == index.columns.len(),
+                    )?;
                     if !index.supports_expression(expression.data_type()) {
                         return Err(outdated(text, expression.data_type()));
                     }
                     prepared.names.push(text.to_owned());
+                    prepared.value_types.push(expression.data_type());
                     let source = match expression.data_type() {
                         DataType::Json => Source::Json,
                         _ => Source::Expression(prepared.expressions.len()),
@@ -123,7 +140,19 @@ impl PreparedIndex {
             };
             prepared.values.push((value, order));
         }
-        if let Some(text) = &index.condition {
+        let mut condition = index.condition.as_deref();
+        if index.is_filled {
+            condition = index.predicate();
+            prepared.searched = match prepared.values.pop() {
+                Some((Source::Column(at), _)) => Some(Searched::Column(at)),
+                _ => prepared
+                    .expressions
+                    .pop()
+                    .map(Box::new)
+                    .map(Searched::Expression),
+            };
+        }
+        if let Some(text) = condition {
             let problem = "functions in index predicate must be immutable";
             let condition = compile(text, problem)?;
             condition.check_condition("WHERE")?;
@@ -202,6 +231,29 @@ impl PreparedIndex {
         rows.iter().enumerate().map(entry).collect()
     }
 
+    /// Same as [`PreparedIndex::entries`], with their values. Only entries that are written need
+    /// them, so deleting a row does not split its text into words.
+    pub fn whole_entries(
+        &self,
+        table: &Table,
+        number: usize,
+        rows: &[IndexedRow<'_>],
+    ) -> types::Result<Vec<Option<IndexEntry>>> {
+        let (mut entries, mut records) = (self.entries(table, number, rows)?, Vec::new());
+        for (row, entry) in iter::zip(rows, &mut entries) {
+            let Some(entry) = entry else { continue };
+            let (_, primary_key) = owner_and_row(table, &table.indexes[number], row.owner, row.key);
+            entry.value = primary_key.to_vec();
+            if self.searched.is_some() {
+                records.push((row.values, &entry.key[..], &mut entry.value));
+            }
+        }
+        if let Some((searched, data_type)) = self.searched.as_ref().zip(self.value_types.last()) {
+            searched.encode(*data_type, &mut records)?;
+        }
+        Ok(entries)
+    }
+
     /// Returns true if `is_wanted` returns true for the type of an expression.
     pub fn has_type(&self, is_wanted: impl Fn(DataType) -> bool) -> bool {
         self.types().any(is_wanted)
@@ -253,9 +305,17 @@ fn entry_of(
         values.iter().copied(),
         row,
     );
-    check_key(&key)?;
+    // An entry without values is as long as the key of its row allows.
+    if !values.is_empty() {
+        check_key(&key)?;
+    }
     Ok(IndexEntry {
-        key,
+        key: if index.is_filled {
+            search::with_kind(key, Kind::Search)
+        } else {
+            key
+        },
+        value: Vec::new(),
         is_unique: index.unique
             && (index.nulls_not_distinct || !values.iter().any(|(value, _)| value.is_null())),
         index: number,
@@ -309,8 +369,8 @@ fn outdated(text: &str, data_type: DataType) -> Error {
     Error::new(ErrorCode::InvalidSql, message)
 }
 
-fn check_type(text: &str, data_type: DataType, index: &Index) -> types::Result<()> {
-    if index.accepts(data_type) {
+fn check_type(text: &str, data_type: DataType, index: &Index, is_last: bool) -> types::Result<()> {
+    if index.accepts(data_type, is_last) {
         return Ok(());
     }
     let message = format!("expression {text} has type {data_type}, which cannot be indexed");

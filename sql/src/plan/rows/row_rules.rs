@@ -12,7 +12,7 @@ use storage::{Pair, Snapshot};
 use types::ids::{TableId, TopicId, WallTimeUs};
 use types::schema::Table;
 
-use super::index_entries::{IndexedRow, owner_and_row};
+use super::index_entries::IndexedRow;
 use super::references;
 use crate::plan::context::{Context, Planner};
 use crate::plan::messages::schedules::Pending;
@@ -67,10 +67,9 @@ impl RowRules {
         let (prepared, table) = (prepared(&self.context(), table)?, &*table.record);
         let (values, key) = (&row.values[..], &row.key[..]);
         let indexed = IndexedRow { owner, values, key };
-        let mut entries = prepared.indexes[number].entries(table, number, &[indexed])?;
-        let (_, value) = owner_and_row(table, &table.indexes[number], owner, key);
+        let mut entries = prepared.indexes[number].whole_entries(table, number, &[indexed])?;
         let entry = entries.pop().flatten();
-        Ok(entry.map(|entry| (entry.key, value.to_vec())))
+        Ok(entry.map(|entry| (entry.key, entry.value)))
     }
 
     /// Returns the error of the first constraint that a row violates, except for unique ones. Skips

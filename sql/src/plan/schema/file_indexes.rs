@@ -46,6 +46,7 @@ pub(super) fn add(
     })?;
     let [id, condition] = file_index(column);
     let create = CreateIndex {
+        stays_empty: false,
         name: None,
         if_not_exists: false,
         unique: false,

@@ -18,7 +18,7 @@ use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
+use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Staleness, Table};
 use types::value::DataType;
 use types::{Error, ErrorCode, Feature, SqlState};
 
@@ -30,8 +30,8 @@ use crate::plan::context::{Context, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::{self, Large};
-use crate::plan::rows::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
-use crate::plan::unchanged::zones_unchanged;
+use crate::plan::rows::index_entries::{IndexEntry, IndexedRow, PreparedIndex};
+use crate::plan::unchanged::{apply_version, zones_unchanged};
 use crate::plan::user_types::type_users;
 
 /// The name of an indexed expression in error messages.
@@ -99,16 +99,28 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
 /// Returns the notice for the last index of a table, if queries use it less than in PostgreSQL.
 fn notice(context: &Context<'_>, table: &Table) -> Result<Option<String>> {
     let number = table.indexes.len() - 1;
-    let Some((method, class)) = table.indexes[number].method() else {
-        let has_json = IndexBuilder::new(context, table, number)?.index.has_json();
+    let (index, builder) = (
+        &table.indexes[number],
+        IndexBuilder::new(context, table, number)?,
+    );
+    let Some((method, class)) = index.method() else {
         let notice = "the index finds rows only by its columns before the JSONB value; index an \
                       expression such as doc ->> 'key'";
-        return Ok(has_json.then(|| notice.to_owned()));
+        return Ok(builder.index.has_json().then(|| notice.to_owned()));
     };
+    if index.is_filled {
+        let notice = "a job fills the index after the commit; system.jobs shows the result";
+        return Ok(index.staleness.map(|_| notice.to_owned()));
+    }
     let kind = if class.is_empty() { "" } else { "vector " };
+    let until = if builder.can_be_filled() {
+        " until REINDEX fills it"
+    } else {
+        ""
+    };
     Ok(Some(format!(
         "{kind}search is exact and reads all rows that the other conditions leave; the {method} \
-         index is not used"
+         index is not used{until}"
     )))
 }
 
@@ -233,10 +245,13 @@ pub(super) fn add(
     }
     let number = table.indexes.len();
     let index = definition(context, table, name, create)?;
-    if super::zoned::uses_zones(table, &index)? {
+    table.indexes.push(index);
+    if table.indexes[number].method().is_some() {
+        decide_filling(context, draft, table, create)?;
+    }
+    if super::zoned::uses_zones(table, &table.indexes[number])? {
         draft.expect([zones_unchanged(context.snapshot())?]);
     }
-    table.indexes.push(index);
     // This also compiles the expressions of the index, and returns an error if one is invalid.
     let builder = IndexBuilder::new(context, table, number)?;
     let has_numeric = builder
@@ -255,10 +270,14 @@ pub(super) fn add(
     let rows = match rows {
         Some(rows) => Some(rows),
         None if !table.indexes[number].has_entries() => Some(Vec::new()),
+        None if table.indexes[number].is_filled => whole::few_rows(context, draft, table)?,
         None => whole::all_rows(context, draft, table, large)?,
     };
     match rows {
         Some(rows) => build(draft, &builder, &rows)?,
+        None if large == Large::AtOnce => {
+            table.indexes[number].staleness = Some(Staleness::Pending);
+        }
         None => {
             let statement = statement_text(table, &table.indexes[number]);
             let job = jobs::start(context, draft, table, statement, JobWork::BuildIndex)?;
@@ -268,6 +287,26 @@ pub(super) fn add(
     table.indexes[number].has_numeric = has_numeric;
     table.indexes[number].has_interval = has_interval;
     put_name(draft, table, &table.indexes[number]);
+    Ok(())
+}
+
+/// Decides whether the last index of a table, which is new and has a method, gets entries.
+fn decide_filling(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &mut Table,
+    create: &CreateIndex,
+) -> Result<()> {
+    let number = table.indexes.len() - 1;
+    let builder = IndexBuilder::new(context, table, number)?;
+    let is_filled = builder.can_be_filled()
+        && !create.stays_empty
+        && Feature::SearchIndexes.is_in(apply_version(context.snapshot())?);
+    let mut types = builder.index.value_types.iter();
+    if is_filled || types.any(|of| table.indexes[number].may_lead(*of)) {
+        draft.require(Feature::SearchIndexes);
+    }
+    table.indexes[number].is_filled = is_filled;
     Ok(())
 }
 
@@ -294,9 +333,9 @@ fn definition(
             return Err(SqlState::UndefinedColumn.invalid(message).into());
         }
     }
-    for key in &create.keys {
+    for (key, count) in create.keys.iter().zip(1..) {
         index.columns.push(match &key.value {
-            IndexedValue::Column(name) => column(table, name, &index)?,
+            IndexedValue::Column(name) => column(table, name, &index, count == create.keys.len())?,
             IndexedValue::Expression(expr) => {
                 index.expressions.push(text(expr, EXPRESSION)?);
                 INDEXED_EXPRESSION
@@ -334,14 +373,17 @@ fn statement_text(table: &Table, index: &Index) -> String {
     });
     let keys: Vec<String> = keys.collect();
     let mut text = format!(
-        "CREATE {}INDEX {} ON {} ({})",
+        "CREATE {}INDEX {} ON {}{} ({})",
         if index.unique { "UNIQUE " } else { "" },
         index.name,
         table.qualified_name(),
+        index
+            .method()
+            .map_or_else(String::new, |(method, _)| format!(" USING {method}")),
         keys.join(", ")
     );
     text.push_str(index.nulls_clause());
-    if let Some(condition) = &index.condition {
+    if let Some(condition) = index.predicate() {
         text.push_str(&format!(" WHERE {condition}"));
     }
     text
@@ -367,15 +409,6 @@ pub(in crate::plan) struct IndexBuilder<'a> {
     number: usize,
 }
 
-/// The entry of an existing row in a new index.
-pub(in crate::plan) struct NewEntry {
-    pub key: Vec<u8>,
-    /// The encoded primary key of the row. This is the value of the entry.
-    pub primary_key: Vec<u8>,
-    /// True if no other row may have the same key.
-    pub is_unique: bool,
-}
-
 impl IndexBuilder<'_> {
     /// Creates a builder for an index of `table`.
     ///
@@ -398,7 +431,7 @@ impl IndexBuilder<'_> {
     ///
     /// # Errors
     /// `VALUE_TOO_LARGE` if a key is too long.
-    pub fn entries(&self, rows: &[StoredRow]) -> Result<Vec<Option<NewEntry>>> {
+    pub fn entries(&self, rows: &[StoredRow]) -> Result<Vec<Option<IndexEntry>>> {
         let owners = rows.iter().map(|row| row.owner(self.table));
         let owners = owners.collect::<storage::Result<Vec<_>>>()?;
         let indexed = rows.iter().zip(&owners).map(|(row, owner)| IndexedRow {
@@ -407,17 +440,18 @@ impl IndexBuilder<'_> {
             key: &row.key,
         });
         let indexed: Vec<IndexedRow<'_>> = indexed.collect();
-        let entries = self.index.entries(self.table, self.number, &indexed)?;
+        Ok(self
+            .index
+            .whole_entries(self.table, self.number, &indexed)?)
+    }
+
+    /// Returns true for an empty index of texts or vectors that can have entries. In a temporary
+    /// table, apply could not count them for their user.
+    pub fn can_be_filled(&self) -> bool {
         let index = &self.table.indexes[self.number];
-        let entries = entries.into_iter().zip(&indexed).map(|(entry, row)| {
-            let (_, primary_key) = owner_and_row(self.table, index, row.owner, row.key);
-            entry.map(|entry| NewEntry {
-                key: entry.key,
-                primary_key: primary_key.to_vec(),
-                is_unique: entry.is_unique,
-            })
-        });
-        Ok(entries.collect())
+        !index.is_filled
+            && index.can_be_filled(&self.index.value_types)
+            && !self.table.is_temporary()
     }
 
     /// Returns `UNIQUE_VIOLATION` for a row.
@@ -448,20 +482,20 @@ pub(super) fn build(
             if entry.is_unique && !taken.insert(entry.key.clone()) {
                 return Err(builder.violation(row).into());
             }
-            bytes += entry.key.len() + entry.primary_key.len();
+            bytes += entry.key.len() + entry.value.len();
             within_plan(bytes)?;
-            draft.put(entry.key, entry.primary_key);
+            draft.put(entry.key, entry.value);
         }
     }
     Ok(())
 }
 
 /// Returns the id of an indexed column. `index` contains the columns before it.
-fn column(table: &Table, name: &str, index: &Index) -> types::Result<ColumnId> {
+fn column(table: &Table, name: &str, index: &Index, is_last: bool) -> types::Result<ColumnId> {
     let column = table.column_named(name).ok_or_else(|| {
         SqlState::UndefinedColumn.invalid(format!("column \"{name}\" does not exist"))
     })?;
-    if !index.accepts_column(column) {
+    if !index.accepts_column(column, is_last) {
         let type_name = match &column.enum_type {
             Some(of) => format!("{}{}", of.name, enums::brackets(column)),
             None => column.data_type.to_string(),
@@ -644,8 +678,8 @@ pub(in crate::plan) fn remove(draft: &mut Draft, table: &Table, index: &Index) {
     remove_entries(draft, table, index);
 }
 
-/// Deletes the entries of an index.
-pub(super) fn remove_entries(draft: &mut Draft, table: &Table, index: &Index) {
+/// Deletes the entries of an index; see also [`storage::search::ranges_beside`].
+pub(in crate::plan) fn remove_entries(draft: &mut Draft, table: &Table, index: &Index) {
     let kind = match index.unique {
         true => Kind::UniqueIndex,
         false => Kind::Index,

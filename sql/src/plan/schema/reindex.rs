@@ -1,23 +1,29 @@
 //! Plans REINDEX, which replaces the entries of indexes by those of the rows.
 
+use std::sync::Arc;
+
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
 use sql_query::StoredRow;
+use sql_query::definitions::names::identifier;
 use sql_syntax::statement::Reindex;
+use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::job::JobWork;
-use types::schema::{Index, Table};
+use types::schema::{Index, Staleness, Table};
 use types::{ErrorCode, Feature};
 
 use super::indexes::{self, IndexBuilder};
 use super::temporary;
-use crate::plan::context::{Context, not_found};
-use crate::plan::draft::{Draft, Plan, json};
+use crate::plan::context::{Context, Planner, not_found};
+use crate::plan::draft::{Draft, Plan, exceeds_plan, json};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::{self, Large};
 use crate::plan::show;
-use crate::plan::unchanged::apply_version;
+use crate::plan::unchanged::{apply_version, zones_unchanged};
 
 pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<Plan> {
     let (table, only) = match reindex {
@@ -40,18 +46,18 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
     if let Some(job) = found.record.jobs().next() {
         return Ok(jobs::wait_for(job));
     }
-    // The rows are stored in the order of the primary key, and a GIN index has no entries.
-    let is_meant =
-        |index: &Index| index.has_entries() && only.is_none_or(|name| *name == index.name);
+    let unfilled = unfilled(context, &found.record)?;
+    // The rows are stored in the order of the primary key, so that has no entries.
+    let is_meant = |index: &Index| {
+        (index.has_entries() || unfilled.contains(&index))
+            && only.is_none_or(|name| *name == index.name)
+    };
     if !found.record.indexes.iter().any(is_meant) {
         return skipped("there are no index entries to rebuild");
     }
     match rebuilt(context, &found, is_meant) {
         Err(Failure::Refused(error))
-            if matches!(
-                error.code,
-                ErrorCode::InvalidInput | ErrorCode::ValueTooLarge
-            ) =>
+            if error.code == ErrorCode::InvalidInput || error == exceeds_plan() =>
         {
             skipped(&format!(
                 "the indexes of \"{table}\" are too large for one transaction; run REINDEX outside \
@@ -59,6 +65,39 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
             ))
         }
         plan => plan,
+    }
+}
+
+/// Returns the empty indexes of a table that REINDEX would fill.
+fn unfilled<'t>(context: &Context<'_>, table: &'t Table) -> Result<Vec<&'t Index>> {
+    let is_upgraded = Feature::SearchIndexes.is_in(apply_version(context.snapshot())?);
+    let indexes = table.indexes.iter().enumerate().filter(|(at, index)| {
+        is_upgraded
+            && !index.has_entries()
+            && IndexBuilder::new(context, table, *at).is_ok_and(|of| of.can_be_filled())
+    });
+    Ok(indexes.map(|(_, index)| index).collect())
+}
+
+impl Planner {
+    /// Returns the names of all empty indexes that REINDEX would fill, as SQL.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub fn unfilled_indexes(&self, read: &Arc<dyn Snapshot>) -> Result<Vec<String>> {
+        let types = UserTypes::new(read, self.engine.catalog());
+        let (context, mut names) = (
+            Context::new(self, read, Session::of_server(0, &types)),
+            Vec::new(),
+        );
+        for table in context.search_tables()? {
+            for index in unfilled(&context, &table.record)? {
+                let (namespace, name) =
+                    (identifier(&table.record.namespace), identifier(&index.name));
+                names.push(format!("{namespace}.{name}"));
+            }
+        }
+        Ok(names)
     }
 }
 
@@ -70,6 +109,15 @@ fn rebuilt(
     let (mut table, mut draft) = (Table::clone(&found.record), Draft::default());
     let numbers = 0..table.indexes.len();
     let numbers: Vec<usize> = numbers.filter(|at| is_meant(&table.indexes[*at])).collect();
+    for &at in &numbers {
+        let index = &mut table.indexes[at];
+        if !index.has_entries() {
+            draft.require(Feature::SearchIndexes);
+            draft.expect([zones_unchanged(context.snapshot())?]);
+            (index.is_filled, index.staleness) = (true, Some(Staleness::Pending));
+            index.has_written_json = index.uses_json_parts();
+        }
+    }
     match rows_unless_job(context, &mut draft, &table, Large::of(context))? {
         Some(rows) => at_once(context, &mut draft, &mut table, &numbers, &rows)?,
         None => start_job(context, &mut draft, &mut table, &numbers)?,

@@ -295,8 +295,10 @@ fn check(
     check_generated(table, column)?;
     check_references(context, table, (column, after), change)?;
     let to = after.data_type;
-    let refuses =
-        |index: &Index| index.columns.contains(&column.id) && !index.accepts_column(after);
+    let refuses = |index: &Index| {
+        index.columns.contains(&column.id)
+            && !index.accepts_column(after, index.columns.last() == Some(&column.id))
+    };
     let is_key = table.primary_key.contains(&column.id);
     if (is_key && !to.is_indexable()) || table.indexes.iter().any(refuses) {
         let message = format!("column \"{name}\" has an index, but type {to} cannot be indexed");

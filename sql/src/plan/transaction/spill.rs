@@ -15,7 +15,7 @@ use types::{Error, ErrorCode};
 
 use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands};
 use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
-use crate::plan::draft::Plan;
+use crate::plan::draft::{Plan, Size};
 
 /// The byte before the number of a part.
 const PART: u8 = 0;
@@ -47,7 +47,7 @@ pub struct Spill {
     parts: u32,
     /// Numbers of expectations and of commands in the parts.
     counts: (usize, usize),
-    bytes: usize,
+    size: Size,
     /// What remains of the parts after a rollback, see [`after_rollback`].
     numbers: (Vec<Expectation>, Vec<Command>),
 }
@@ -162,7 +162,7 @@ impl Spill {
             next_ordinal: 0,
             parts: 0,
             counts: (0, 0),
-            bytes: 0,
+            size: Size::default(),
             numbers: (Vec::new(), Vec::new()),
         }
     }
@@ -183,7 +183,7 @@ impl Spill {
 
     /// Returns the size of the parts, in bytes.
     pub fn encoded_len(&self) -> usize {
-        self.bytes
+        self.size.all
     }
 
     /// Returns what [`after_rollback`] returns for the plans.
@@ -197,7 +197,9 @@ impl Spill {
 
     /// Refuses a plan for which apply would have to keep too much of the transaction in memory.
     pub(super) fn check_next(&self, plan: &Plan) -> types::Result<()> {
-        if self.bytes <= PLAN_MAX_BYTES || !plan.commands.iter().any(Command::may_be_refused) {
+        if self.size.counted() <= PLAN_MAX_BYTES
+            || !plan.commands.iter().any(Command::may_be_refused)
+        {
             return Ok(());
         }
         let message = format!(
@@ -209,8 +211,9 @@ impl Spill {
 
     fn add(&mut self, base: &Arc<dyn Snapshot>, part: &Envelope) -> Result<()> {
         let value = part.encode_to_vec();
-        let bytes = self.bytes + value.len();
-        if bytes > TRANSACTION_MAX_BYTES {
+        let mut size = self.size;
+        size.add_encoded(value.len(), &part.commands);
+        if size.counted() > TRANSACTION_MAX_BYTES {
             let message = format!(
                 "the transaction changes more than {TRANSACTION_MAX_BYTES} bytes; split it into \
                  smaller ones"
@@ -230,7 +233,7 @@ impl Spill {
         self.numbers.1.extend(numbers.1);
         self.counts.0 += part.expectations.len();
         self.counts.1 += part.commands.len();
-        (self.parts, self.bytes) = (self.parts + 1, bytes);
+        (self.parts, self.size) = (self.parts + 1, size);
         Ok(())
     }
 
@@ -244,7 +247,7 @@ impl Spill {
 
 impl std::fmt::Debug for Spill {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Spill of {} bytes", self.bytes)
+        write!(f, "Spill of {} bytes", self.size.all)
     }
 }
 

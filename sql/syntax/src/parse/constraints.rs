@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 use types::Result;
 use types::schema::{CheckTime, ReferenceAction};
 
-use super::options::{index_storage, tablespace};
+use super::options::{Options, index_storage, tablespace};
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::statement::{
     CheckConstraint, ForeignKeyConstraint, SetConstraints, Statement, TableConstraint,
@@ -159,7 +159,7 @@ pub(super) fn unique(
         true => tokens.parenthesized(|tokens| tokens.name("a column"))?,
         false => Vec::new(),
     };
-    index_storage(tokens)?;
+    index_storage(Options::parse(tokens)?)?;
     if tokens.peek_words(&["USING", "INDEX", "TABLESPACE"]) {
         tokens.expect_words(&["USING", "INDEX"])?;
         tablespace(tokens)?;

@@ -8,7 +8,7 @@ use types::schema::KeyOrder;
 
 use super::clauses::{collation, drop_objects, if_exists, if_not_exists};
 use super::constraints::nulls_not_distinct;
-use super::options::{index_storage, tablespace};
+use super::options::{Options, index_storage, tablespace};
 use super::tokens::Tokens;
 use super::tuning::index_change;
 use crate::limits::INDEX_COLUMNS_MAX;
@@ -77,11 +77,12 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
         included,
         // The fields are parsed in this order.
         nulls_not_distinct: nulls_not_distinct(tokens) && unique,
+        stays_empty: stays_empty(tokens, method.is_some())?,
         condition: index_condition(tokens, method.zip(class.copied()))?,
     })))
 }
 
-/// Parses USING. Returns the method if the index has no entries.
+/// Parses USING. Returns the method unless the index is a BTREE.
 fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>> {
     if !tokens.take_words(&["USING"]) || tokens.take_words(&["BTREE"]) {
         return Ok(None);
@@ -97,16 +98,28 @@ fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>>
     }
 }
 
-/// Parses the end of CREATE INDEX and returns the condition. For an index without entries, which
+/// Parses WITH. Returns true for `filled = false`, which only an index with a method can have.
+fn stays_empty(tokens: &mut Tokens<'_>, has_method: bool) -> Result<bool> {
+    let mut options = Options::parse(tokens)?;
+    let is_filled = match has_method.then(|| options.take("filled")).flatten() {
+        Some(entry) => entry
+            .boolean()
+            .ok_or_else(|| entry.expected("true or false"))?,
+        None => true,
+    };
+    index_storage(options)?;
+    Ok(!is_filled)
+}
+
+/// Parses the end of CREATE INDEX and returns the condition. For an index that is no BTREE, and so
 /// has a method and an operator class, this is the one that [`types::schema::GIN`] describes.
 fn index_condition(tokens: &mut Tokens<'_>, method: Option<(&str, &str)>) -> Result<Option<Expr>> {
-    index_storage(tokens)?;
     tablespace(tokens)?;
     let predicate = condition(tokens)?;
-    let (text, predicate) = match method {
+    let text = match method {
         None => return Ok(predicate),
-        Some((method @ ("gin" | "gist"), _)) => (method.to_owned(), predicate),
-        Some((method, class)) => (format!("{method} {class}"), None),
+        Some((method @ ("gin" | "gist"), _)) => method.to_owned(),
+        Some((method, class)) => format!("{method} {class}"),
     };
     let text = Expr::Value(Value::SingleQuotedString(text).into());
     let never = Expr::IsNull(Box::new(text));

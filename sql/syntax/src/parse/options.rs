@@ -149,9 +149,8 @@ pub(super) const OF_INDEXES: [&str; 10] = [
     "pages_per_range",
 ];
 
-/// Takes the options for the storage of an index, if they are next. They have no effect.
-pub(super) fn index_storage(tokens: &mut Tokens<'_>) -> Result<()> {
-    let mut options = Options::parse(tokens)?;
+/// Accepts the options for the storage of an index. They have no effect.
+pub(super) fn index_storage(mut options: Options) -> Result<()> {
     for name in OF_INDEXES {
         options.take(name);
     }

@@ -442,6 +442,8 @@ pub struct CreateIndex {
     pub included: Vec<String>,
     /// WHERE: the index contains only the rows for which the condition is true.
     pub condition: Option<Expr>,
+    /// True for `WITH (filled = false)`: an index of texts or vectors is empty until REINDEX.
+    pub stays_empty: bool,
 }
 
 /// An ALTER INDEX … RENAME TO statement.

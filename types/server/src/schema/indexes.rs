@@ -30,7 +30,7 @@ impl Default for KeyOrder {
 pub const INDEXED_EXPRESSION: ColumnId = 0;
 
 /// The condition of indexes that were created with USING gin. It is never true, so such an index
-/// has no entries, and queries do not use it. An index of vectors has a condition such as
+/// has no entries unless [`Index::is_filled`] is set. An index of vectors has a condition such as
 /// `'hnsw vector_l2_ops' IS NULL`, and a partial one has `'gin' IS NULL AND (…)`.
 pub const GIN: &str = "'gin' IS NULL";
 
@@ -105,6 +105,10 @@ pub struct Index {
     /// For an index of such a version, writes keep normalizing them, and queries do not use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_written_json: bool,
+    /// True for an index with a [`Index::method`] that has entries. Its last value is a TSVECTOR or
+    /// a VECTOR, and the others are ordinary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_filled: bool,
     /// The job that adds existing rows to the index. Until it ends, writes maintain the index, but
     /// no lookup can use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -169,6 +173,7 @@ impl Index {
             has_interval: false,
             has_exact_extract: false,
             has_written_json: false,
+            is_filled: false,
             built_by: None,
             staleness: None,
             rebuilt_by: None,
@@ -242,22 +247,22 @@ impl Index {
         !self.has_written_json && self.uses_json_parts()
     }
 
-    /// Returns the access method and the operator class, which may be empty, of an index without
-    /// entries; see [`GIN`].
+    /// Returns the access method and the operator class, which may be empty, of an index that is
+    /// no BTREE; see [`GIN`].
     pub fn method(&self) -> Option<(&str, &str)> {
-        self.without_entries().map(|(method, _)| method)
+        self.split_condition().map(|(method, _)| method)
     }
 
     /// Returns the WHERE condition that CREATE INDEX has declared.
     pub fn predicate(&self) -> Option<&str> {
-        match self.without_entries() {
+        match self.split_condition() {
             Some((_, predicate)) => predicate,
             None => self.condition.as_deref(),
         }
     }
 
-    /// Splits the condition of an index without entries into its method and its predicate.
-    fn without_entries(&self) -> Option<((&str, &str), Option<&str>)> {
+    /// Splits the condition of an index that is no BTREE into its method and its predicate.
+    fn split_condition(&self) -> Option<((&str, &str), Option<&str>)> {
         let text = self.condition.as_deref()?.strip_prefix('\'')?;
         let (text, rest) = text.split_once("' IS NULL")?;
         let predicate = match rest {
@@ -273,34 +278,54 @@ impl Index {
         Some((method?, predicate))
     }
 
-    /// Returns false for an index with a [`Index::method`].
+    /// Returns false for an index with a [`Index::method`] that is not filled.
     pub fn has_entries(&self) -> bool {
-        self.method().is_none()
+        self.is_filled || self.method().is_none()
     }
 
-    /// Returns true if values of this type can be in the index. Keys cannot encode JSON, so entries
-    /// have NULL in its place, and their index cannot be unique.
-    pub fn accepts(&self, data_type: DataType) -> bool {
-        let is_document = data_type == DataType::Opaque(OpaqueType::TSVECTOR);
+    /// Returns true for the type that a filled index with this method searches.
+    fn searches(&self, data_type: DataType) -> bool {
         match self.method() {
-            None => data_type.is_indexable() || (data_type == DataType::Json && !self.unique),
-            Some(("gin", _)) => is_document || !data_type.is_indexable(),
-            Some(("gist", _)) => is_document,
+            None => false,
+            Some((_, "")) => data_type == DataType::Opaque(OpaqueType::TSVECTOR),
             Some(_) => data_type == DataType::Opaque(OpaqueType::VECTOR),
         }
     }
 
+    /// Returns true if a value of this type can precede the one that a filled index searches.
+    pub fn may_lead(&self, data_type: DataType) -> bool {
+        data_type.is_indexable() && !self.searches(data_type)
+    }
+
+    /// Returns true if the index can be filled, given the types of its values.
+    pub fn can_be_filled(&self, types: &[DataType]) -> bool {
+        types.split_last().is_some_and(|(last, leading)| {
+            self.searches(*last) && leading.iter().all(|of| self.may_lead(*of))
+        })
+    }
+
+    /// Returns true if values of this type can be in the index, at its end or before. Keys cannot
+    /// encode JSON, so entries have NULL in its place, and their index cannot be unique.
+    pub fn accepts(&self, data_type: DataType, is_last: bool) -> bool {
+        match self.method() {
+            None => data_type.is_indexable() || (data_type == DataType::Json && !self.unique),
+            Some(_) if self.may_lead(data_type) => !is_last,
+            Some(_) if self.is_filled => is_last && self.searches(data_type),
+            Some((method, _)) => method == "gin" || self.searches(data_type),
+        }
+    }
+
     /// Same as [`Index::accepts`], but also tells JSON from JSONB, as PostgreSQL does.
-    pub fn accepts_column(&self, column: &Column) -> bool {
+    pub fn accepts_column(&self, column: &Column, is_last: bool) -> bool {
         let is_json = column.data_type == DataType::Json && !column.is_jsonb;
-        self.accepts(column.data_type) && !(is_json && self.has_entries())
+        self.accepts(column.data_type, is_last) && !(is_json && self.has_entries())
     }
 
     /// Returns true if the index needs [`Feature::JsonbIndexes`]. `columns` are those of its table.
     /// The types of expressions are not known here.
     pub(super) fn needs_jsonb_version(&self, columns: &[Column]) -> bool {
         let is_json = |of: &Column| of.data_type == DataType::Json && self.columns.contains(&of.id);
-        match self.without_entries() {
+        match self.split_condition() {
             Some((_, predicate)) => predicate.is_some(),
             None => columns.iter().any(is_json),
         }

@@ -81,7 +81,8 @@ const SAFE_FUNCTIONS: [&str; 46] = [
 /// on it.
 pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     let guarded = transform_plan(plan, |node| {
-        if !has_operands(&node)? {
+        // A scan does not evaluate its filters, but compares them with its keys.
+        if matches!(node, LogicalPlan::TableScan(_)) || !has_operands(&node)? {
             return Ok(Transformed::no(node));
         }
         let mut schema = merge_schema(&node.inputs());

@@ -169,7 +169,7 @@ impl Probe<'_, '_> {
                 }
                 _ => false,
             });
-            let Some(feed) = Feed::new(&*scan.stored.read, ordered) else {
+            let Some(feed) = Feed::new(&*scan.stored.read, &scan.stored.access, ordered) else {
                 return Ok(None);
             };
             seekers.push(Seeker {

@@ -7,7 +7,6 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
-use storage::KeyRange;
 
 use super::conditions::Conditions;
 use super::joins::{Join, LEFT, RIGHT};
@@ -16,7 +15,6 @@ use crate::limits::{OUTER_ROWS_MAX, RANGES_MAX};
 use crate::tables::lookups::Lookup;
 use crate::tables::race::{self, Runner};
 use crate::tables::scan::{First, Plan, TableScan};
-use crate::tables::ways::Way;
 
 fn can_narrow(join: &Join<'_>, side: usize) -> bool {
     !Conditions::of_join(join, side).names().is_empty()
@@ -212,11 +210,11 @@ impl<'p> Gauge<'p> {
                 Some(scan) if !scan.is_changeable() => gauge.is_small = true,
                 Some(scan) if scan.stored.access.filter().is_some() => return Ok(None),
                 Some(scan) => {
-                    let mut ranges = Vec::from_iter(scan.ways()?.iter().map(Way::ranges));
-                    if ranges.is_empty() {
-                        ranges.push(vec![KeyRange::prefix(&scan.stored.access.prefix())]);
+                    let (access, ways) = (&scan.stored.access, scan.ways()?);
+                    let mut runners = Vec::from_iter(ways.iter().map(|of| Runner::new(access, of)));
+                    if runners.is_empty() {
+                        runners.push(Runner::whole(access));
                     }
-                    let runners = ranges.into_iter().map(Runner::new).collect();
                     gauge.scans.push((scan, runners));
                 }
                 None if plan.children().is_empty() => gauge.is_small = true,

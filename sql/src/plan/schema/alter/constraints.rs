@@ -250,6 +250,7 @@ impl Edit<'_> {
             order: None,
         };
         let create = CreateIndex {
+            stays_empty: false,
             name: Some(name.clone()),
             if_not_exists: false,
             unique: true,

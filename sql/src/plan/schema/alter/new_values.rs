@@ -143,7 +143,9 @@ impl<'a> Edit<'a> {
         let old = rows.iter().map(|old| (&old.key[..], &old.row[..]));
         let new = (rows.iter().zip(&written)).map(|(old, row)| (&old.key[..], &row[..]));
         let place = (&self.table, false);
-        growth::declare(self.context, &mut self.draft, place, old, new)?;
+        growth::declare(self.context, &mut self.draft, place, || {
+            Ok(growth::size(new) - growth::size(old))
+        })?;
         for (stored, row) in rows.into_iter().zip(written) {
             self.draft.put(stored.key, row);
         }

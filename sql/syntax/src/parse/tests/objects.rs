@@ -30,6 +30,7 @@ fn indexes_have_values_with_an_order_and_a_condition() {
              NULLS NOT DISTINCT WHERE (a > 1)"
         ),
         Statement::CreateIndex(Box::new(CreateIndex {
+            stays_empty: false,
             name: Some("i".to_owned()),
             if_not_exists: true,
             unique: true,

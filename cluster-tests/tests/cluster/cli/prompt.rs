@@ -219,6 +219,8 @@ async fn the_prompt_survives_errors_and_interrupts() {
     // Test completion with Tab.
     terminal.types("sel\t 4000000 + 20;\r");
     terminal.shows("4000020", 1).await;
+    terminal.types("CREATE USER kim PASSWORD 'hidden-words-1'; SELECT 6000000 + 6;\r");
+    terminal.shows("6000006", 1).await;
     terminal.types("\\q\r");
     let process = &mut terminal.process;
     let status = wait::until("the prompt ends", SHOW_MAX, async || {
@@ -228,4 +230,5 @@ async fn the_prompt_survives_errors_and_interrupts() {
     assert!(status.success(), "{status}: {}", terminal.text());
     let history = std::fs::read_to_string(home.path().join(".duet_history")).unwrap();
     assert!(history.contains("4000000 + 20;"), "{history}");
+    assert!(!history.contains("hidden-words"), "{history}");
 }

@@ -109,10 +109,10 @@ impl Typed {
         }
     }
 
-    /// Adds the lines to the history as one entry, unless they contain a `wake_secret`.
+    /// Adds the lines to the history as one entry, unless they may contain a secret.
     fn remember(&mut self, editor: &mut Editor) {
         let lines = std::mem::take(&mut self.lines);
-        if lines.contains(WAKE_SECRET_PREFIX) {
+        if lines.contains(WAKE_SECRET_PREFIX) || lines.to_lowercase().contains("password") {
             return;
         }
         // The editor refuses only an entry that repeats the last one.

@@ -7,6 +7,7 @@ from common import WORDS, WordCounts, together, urls
 from langchain_core.messages import AIMessage, HumanMessage
 from langchain_postgres import PGEngine, PGVector, PGVectorStore, PostgresChatMessageHistory
 from langchain_postgres.v2.indexes import HNSWIndex
+from plans import assert_uses
 
 
 def search(store, number):
@@ -42,8 +43,9 @@ together(lambda number, url: search(collection(url), number), urls("postgresql+p
 
 first = urls("postgresql+asyncpg")[0]
 PGEngine.from_connection_string(first).init_vectorstore_table("words", len(WORDS))
-table(first).apply_vector_index(HNSWIndex())
+table(first).apply_vector_index(HNSWIndex(name="nearest"))
 together(lambda number, url: search(table(url), number), urls("postgresql+asyncpg"))
+assert_uses("nearest", '"words"')
 
 with psycopg.connect(urls()[0]) as connection:
     PostgresChatMessageHistory.create_tables(connection, "history")

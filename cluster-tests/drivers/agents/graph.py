@@ -4,6 +4,7 @@ from common import WORDS, WordCounts, together, urls
 from langgraph.checkpoint.postgres import PostgresSaver
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.store.postgres import PostgresStore
+from plans import assert_uses
 
 INDEX = {"dims": len(WORDS), "embed": WordCounts(), "fields": ["text"]}
 
@@ -35,6 +36,7 @@ def remember(number, url):
         for word in WORDS:
             store.put(own, word, {"text": f"likes {word}", "length": len(word)})
         assert store.search(own, query="a dog", limit=1)[0].key == "dog"
+        assert store.search(own, query="tea", limit=1, refresh_ttl=False)[0].key == "tea"
         assert [item.key for item in store.search(own, query="dog", filter={"length": 4})] == [
             "rain"
         ]
@@ -52,3 +54,4 @@ for url in urls()[:2]:
         store.setup()
 together(talk, urls())
 together(remember, urls())
+assert_uses("store_vectors_embedding_idx", "<=>")

@@ -8,6 +8,7 @@ import psycopg
 from common import urls
 from pgvector.asyncpg import register_vector as register_asyncpg
 from pgvector.psycopg import register_vector
+from plans import assert_uses
 
 POINTS = numpy.random.default_rng(1).standard_normal((50, 768), dtype=numpy.float32)
 NEAREST = numpy.linalg.norm(POINTS - POINTS[7], axis=1).argsort()[:5].tolist()
@@ -19,7 +20,7 @@ with psycopg.connect(urls()[0], autocommit=True) as connection:
     notices = []
     connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     connection.execute("CREATE INDEX ON points USING hnsw (v vector_l2_ops) WITH (m = 16)")
-    assert "exact" in notices[0]
+    assert not notices
     with connection.cursor().copy("COPY points FROM STDIN (FORMAT binary)") as copy:
         copy.set_types(["int4", "vector"])
         for row in enumerate(POINTS[:-1]):
@@ -30,6 +31,7 @@ with psycopg.connect(urls()[0], autocommit=True) as connection:
         rows = connection.execute(query, [POINTS[7]], binary=binary).fetchall()
         assert [number for number, _ in rows] == NEAREST
         assert all(numpy.array_equal(point, POINTS[number]) for number, point in rows)
+assert_uses("points_v_idx", "<->")
 
 
 async def search(url):

@@ -1,6 +1,7 @@
 """Agno searches its PgVector by keywords, by prefixes, and by keywords and embeddings together."""
 
 from common import DIMENSIONS, METADATA, QUERIES, TEXTS, compare, embed, url
+from plans import assert_uses
 
 # isort: split
 from agno.knowledge.document import Document
@@ -35,11 +36,18 @@ def search(store, query, limit=20, **options):
 
 writer = connect(0)
 writer.create()
+# Agno's `optimize` sends invalid statements. Its searches by keywords rank all rows, without `@@`.
+with writer.db_engine.begin() as connection:
+    index = "CREATE INDEX nearest ON ai.notes USING hnsw (embedding vector_cosine_ops)"
+    connection.exec_driver_sql(index)
 for name, text in TEXTS.items():
     writer.insert(name, [document(name, text)])
 keywords = connect(1, search_type=SearchType.keyword)
 prefixes = connect(1, search_type=SearchType.keyword, prefix_match=True)
 hybrid = connect(2, search_type=SearchType.hybrid)
+
+assert search(connect(2), TEXTS["pool"], limit=3)[0][0] == "pool"
+assert_uses("nearest", "<=>")
 
 searches = {}
 for query in [*QUERIES, '"connection pool"', "printer -toner", "tea or toner", '"paid twice" fee']:

@@ -1,6 +1,7 @@
 """Haystack retrieves documents by keywords and by embeddings, and joins both in a pipeline."""
 
 from common import DIMENSIONS, METADATA, QUERIES, TEXTS, compare, embed, url
+from plans import assert_uses
 
 # isort: split
 from haystack import Document, Pipeline
@@ -40,7 +41,7 @@ writer = connect(0)
 assert writer.write_documents([document(*item) for item in TEXTS.items()]) == len(TEXTS)
 # A further store finds the table and its indexes in the catalog, and does not create them again.
 reader = connect(1)
-simple = connect(2, language="simple")
+simple = connect(2, language="simple", keyword_index_name="simple_words")
 
 pipeline = Pipeline()
 pipeline.add_component("keywords", PgvectorKeywordRetriever(document_store=reader))
@@ -75,3 +76,5 @@ searches["after changes"] = keywords(reader, "printer")
 assert reader.count_documents() == len(TEXTS) - 1
 writer.delete_table()
 compare("haystack", searches)
+assert_uses("(haystack_keyword_index|simple_words)", "@@")
+assert_uses("haystack_hnsw_index", "<=>")

@@ -3,6 +3,7 @@
 import asyncio
 
 from common import DIMENSIONS, METADATA, QUERIES, TEXTS, compare, embed, url
+from plans import assert_uses
 
 # isort: split
 from llama_index.core import MockEmbedding, QueryBundle, VectorStoreIndex
@@ -78,3 +79,5 @@ asyncio.run(run("english"))
 keys = {("team", "text"), ("year", "int"), ("tags", "text[]")}
 asyncio.run(run("simple", text_search_config="simple", use_jsonb=True, indexed_metadata_keys=keys))
 compare("llama_index", searches)
+assert_uses("(english|simple)_idx", "@@")
+assert_uses("data_(english|simple)_embedding_idx", "<=>")

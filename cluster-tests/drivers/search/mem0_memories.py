@@ -1,6 +1,7 @@
 """mem0 stores memories in its pgvector store, and ranks them by meaning and by keywords."""
 
 from common import DIMENSIONS, METADATA, QUERIES, TEXTS, compare, embed, url
+from plans import assert_uses
 
 # isort: split
 from mem0 import Memory
@@ -76,3 +77,5 @@ writer.vector_store.delete_col()
 for memory in (writer, reader):
     memory.vector_store.connection_pool.close()
 compare("mem0", searches)
+assert_uses("mem0_text_lemmatized_idx", "@@")
+assert_uses("mem0_hnsw_idx", "<=>")

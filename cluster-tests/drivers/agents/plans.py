@@ -1,0 +1,1 @@
+../search/plans.py

@@ -16,31 +16,37 @@ use crate::subscriptions::live::{expect, open};
 /// Row 1 expires when the clock jumps.
 const BEFORE: &str = "
     CREATE NAMESPACE app;
-    CREATE USER TABLE app.t (id INT PRIMARY KEY, n INT, mark INT) WITH (TTL_SECONDS = 200);
+    CREATE USER TABLE app.t (id INT PRIMARY KEY, n INT, mark INT, words TSVECTOR DEFAULT 'tea',
+        place VECTOR(2) DEFAULT '[1,1]') WITH (TTL_SECONDS = 200);
+    CREATE INDEX by_words ON app.t USING gin (words);
+    CREATE INDEX nearest ON app.t USING hnsw (place vector_l2_ops);
     CREATE UNIQUE INDEX by_n ON app.t (n);
     EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (1, 1))";
 /// Ann sees only row 3.
 const AFTER: &str = "
     EXECUTE AS USER 'bob' (INSERT INTO app.t VALUES (2, 2));
-    EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (3, 3))";
+    EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (3, 3, NULL, 'tea', '[9,9]'))";
 
 /// Lookups answer these queries by key, by index and in the order of the index.
 const LOOKUPS: [&str; 3] = ["WHERE id IN (1, 2, 3)", "WHERE n < 4", "ORDER BY n LIMIT 1"];
 /// The ends of queries for DataFusion, each with a part of its plan.
-const PLANNED: [(&str, &str); 4] = [
+const PLANNED: [(&str, &str); 6] = [
     ("", "all_rows"),
     ("WHERE n < 4", "index=by_n"),
     ("ORDER BY n LIMIT 1", "index=by_n"),
+    ("WHERE words @@ 'tea'::tsquery", "index=by_words"),
+    ("ORDER BY place <-> '[1,1]' LIMIT 1", "index=nearest"),
     ("JOIN (VALUES (1), (2), (3)) v (k) ON id = k", "JoinLookup"),
 ];
 /// These statements return the rows that they find, or mark them.
-const WRITES: [&str; 9] = [
+const WRITES: [&str; 10] = [
     "SELECT id FROM app.t FOR UPDATE",
     "UPDATE app.t SET mark = 1 WHERE id IN (1, 2, 3)",
     "UPDATE app.t SET mark = 1 WHERE n + 0 < 4",
     "UPDATE app.t SET mark = 1 FROM (VALUES (1), (2), (3)) v (k) WHERE id = k",
     "DELETE FROM app.t RETURNING id",
     "DELETE FROM app.t WHERE n < 4 RETURNING id",
+    "DELETE FROM app.t WHERE words @@ 'tea'::tsquery RETURNING id",
     "MERGE INTO app.t USING (VALUES (1), (2), (3)) v (k) ON id = k \
      WHEN MATCHED THEN UPDATE SET mark = 1 WHEN NOT MATCHED THEN INSERT VALUES (k, k, 0)",
     "INSERT INTO app.t VALUES (1, 7), (2, 8), (3, 9) ON CONFLICT (id) DO UPDATE SET mark = 1",
@@ -69,7 +75,8 @@ async fn no_reader_sees_an_expired_row_or_that_of_another_owner() {
         let query = format!("SELECT -id FROM app.t {end}");
         assert_eq!(ann.cells(&query).await, json!([[-3]]), "{query}");
         let plan = ann.cells(&format!("EXPLAIN {query}")).await.to_string();
-        assert!(plan.contains(part) && !plan.contains("SortExec"), "{plan}");
+        assert!(plan.contains(part), "{plan}");
+        assert!(end.contains("<->") || !plan.contains("SortExec"), "{plan}");
     }
     for write in WRITES {
         let text = format!("BEGIN; {write}; SELECT id FROM app.t WHERE mark = 1; ROLLBACK");

@@ -58,7 +58,7 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 21] = [
+const PAGES: [&str; 22] = [
     "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
@@ -71,6 +71,7 @@ const PAGES: [&str; 21] = [
     "docs/memory-tables.md",
     "docs/sql/queries.md",
     "docs/sql/schema.md",
+    "docs/sql/search-indexes.md",
     "docs/sql/text-search.md",
     "docs/sql/topic-statements.md",
     "docs/sql/transactions.md",

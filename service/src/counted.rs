@@ -110,6 +110,10 @@ impl Read for Counted {
         self.state.file_bytes(range)
     }
 
+    fn is_serializable(&self) -> bool {
+        self.state.is_serializable()
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.state.unrecorded()
     }

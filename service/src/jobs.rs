@@ -12,6 +12,7 @@
 mod cron;
 mod every_user;
 mod expiry;
+mod fills;
 mod schedules;
 mod upkeep;
 mod user_bytes;
@@ -65,6 +66,8 @@ pub struct JobService {
     started: Arc<Notify>,
     /// The same for [`JobService::run_every_user`].
     started_every_user: Arc<Notify>,
+    /// Wakes [`JobService::keep_up`] when a commit waits for it.
+    upkeep_wanted: Arc<Notify>,
     /// The extended deadlines of the clients that wait for their rewrites. The next step stores
     /// them in the jobs' records. So a rewrite still ends when its client has left.
     extended: Arc<Mutex<BTreeMap<JobId, WallTimeUs>>>,
@@ -78,6 +81,7 @@ impl JobService {
             catalog,
             planner,
             started: Arc::default(),
+            upkeep_wanted: Arc::default(),
             started_every_user: Arc::default(),
             extended: Arc::default(),
         }

@@ -418,6 +418,10 @@ impl Read for Batch {
         self.base.file_bytes(range)
     }
 
+    fn is_serializable(&self) -> bool {
+        self.base.is_serializable()
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.base.unrecorded()
     }

@@ -122,6 +122,11 @@ pub trait Read {
         Ok(0)
     }
 
+    /// Returns true if a commit fails unless everything that this reader returns is unchanged.
+    fn is_serializable(&self) -> bool {
+        false
+    }
+
     /// Returns the underlying snapshot if this reader records what it reads, and otherwise `None`.
     /// A transaction records its reads, because it may depend on the condition that their results
     /// are still the same. The planner's estimates are not part of that, so they read the snapshot

@@ -178,6 +178,10 @@ impl Read for Layered {
         self.below.file_bytes(range)
     }
 
+    fn is_serializable(&self) -> bool {
+        self.below.is_serializable()
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.below.unrecorded()
     }

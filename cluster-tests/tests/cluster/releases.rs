@@ -3,6 +3,7 @@
 mod dropped_group;
 mod files;
 mod programs;
+mod search_indexes;
 
 use std::path::{Path, PathBuf};
 

@@ -49,8 +49,10 @@ impl JobService {
                     }
                 }
             }
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
+            tokio::select! {
+                changed = leadership.changed() => if changed.is_err() { return },
+                () = self.upkeep_wanted.notified() => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }

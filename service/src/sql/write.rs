@@ -335,6 +335,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         {
             return Ok(Attempt::Contended { key });
         }
+        let defined = sql::defined_tables(planned.spill.as_ref(), &planned.commands);
         let proposed = self.propose(&mut planned, (term, last), turn).await;
         // A cancel that reaches nothing proposes only its idempotency key. No quota refuses it.
         if !proposes && unit.is_cancel() && proposed.as_ref().is_err_and(CallFailure::is_over_quota)
@@ -343,7 +344,14 @@ impl<'c, 'a> Committer<'c, 'a> {
         }
         let (index, outcome) = proposed.map_err(at_end)?;
         drop(in_flight);
-        self.concluded(unit, planned, (index, outcome), turn).await
+        let attempt = self
+            .concluded(unit, planned, (index, outcome), turn)
+            .await?;
+        if let Attempt::Done(_) = attempt {
+            let deadline = &self.cx.call.deadline;
+            service.jobs.wait_for_fills(&defined, deadline).await;
+        }
+        Ok(attempt)
     }
 
     /// Returns the result of an attempt whose envelope has had this outcome at this log index.

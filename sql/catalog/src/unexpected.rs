@@ -84,6 +84,10 @@ impl<R: Deref<Target: Read>> Read for Unexpected<R> {
         self.1.file_bytes(range)
     }
 
+    fn is_serializable(&self) -> bool {
+        self.1.is_serializable()
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.1.unrecorded()
     }

@@ -219,6 +219,10 @@ impl Read for Lookups {
         self.base.file_bytes(range)
     }
 
+    fn is_serializable(&self) -> bool {
+        self.base.is_serializable()
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.base.unrecorded()
     }

@@ -31,7 +31,7 @@ use types::{Error, ErrorCode};
 use self::deferred::{CheckTimes, DeferredReference};
 use self::read_set::ReadSet;
 use self::reshaped::Reshaped;
-pub use self::spill::{Spill, SpillSpace};
+pub use self::spill::{Spill, SpillSpace, defined_tables};
 use super::draft::Plan;
 use super::unchanged::{key_unchanged, prefix_unchanged};
 use crate::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};
@@ -123,7 +123,7 @@ impl Transaction {
     /// [`Transaction::state`].
     pub fn recording(base: Arc<dyn Snapshot>, isolation: Isolation) -> Transaction {
         Transaction {
-            reads: Some(Arc::new(ReadSet::new(Arc::clone(&base)))),
+            reads: Some(Arc::new(ReadSet::new(Arc::clone(&base), isolation))),
             isolation,
             ..Transaction::new(base)
         }

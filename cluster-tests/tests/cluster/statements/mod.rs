@@ -7,6 +7,7 @@ mod other_clients;
 mod reads;
 mod row_expiry;
 mod rows_read;
+pub mod search_indexes;
 mod sequences;
 mod sql_files;
 mod sql_statements;

@@ -8,7 +8,7 @@ use crate::pairs::database::Database;
 use crate::pairs::reads::Reads;
 
 /// Number of rows in one INSERT.
-const BATCH: usize = 500;
+const BATCH: usize = 250;
 
 fn ok(database: &mut Database, line: &str) -> (String, Reads) {
     let (reply, reads) = super::run(database, line);

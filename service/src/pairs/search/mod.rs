@@ -152,6 +152,7 @@ scenarios! {
     large_documents_are_found_or_refused,
     unfilled_indexes_wait_for_reindex,
     entries_count_towards_the_bytes_of_a_user,
+    indexes_allow_other_dimensions_and_types,
     removed_rows_leave_no_lexeme,
     migrations_of_a_large_table_follow_each_other,
     #[ignore = "full tier"] writes_at_the_limits_of_a_statement_fit,

@@ -379,6 +379,7 @@ impl InTransaction<'_, '_> {
             service.open.remove(&id);
             return self.relay_open(expectations, commands, (index, term)).await;
         }
+        let defined = sql::defined_tables(spill.as_ref(), &commands);
         let envelope = Envelope {
             staged: None,
             request_id: Bytes::copy_from_slice(&self.cx.call.request),
@@ -437,7 +438,10 @@ impl InTransaction<'_, '_> {
                 return Err(too_late(message).maybe_applied().into());
             }
         };
-        self.ended(outcome, (loads, term), violations).await
+        let result = self.ended(outcome, (loads, term), violations).await?;
+        let deadline = &self.cx.call.deadline;
+        service.jobs.wait_for_fills(&defined, deadline).await;
+        Ok(result)
     }
 
     /// Returns the result of COMMIT. `loads` remove the rows that were written ahead of it.

@@ -7,9 +7,10 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like};
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use sql_functions::values::convert;
+use sql_functions::values::{convert, opaque};
 use types::interval::Interval;
 use types::numeric::Numeric;
+use types::opaque::OpaqueType;
 use types::value::{DataType, Value};
 
 use super::keys::{KeyPart, key_of_result};
@@ -237,4 +238,12 @@ fn key_value(part: &KeyPart, literal: &ScalarValue) -> Option<Value> {
         true => key_of_result(value),
         false => value,
     })
+}
+
+/// Returns the stored bytes of a value, or `None` if it is NULL or has another type.
+pub fn bytes_of(value: &ScalarValue, of: OpaqueType) -> Option<&[u8]> {
+    match value {
+        ScalarValue::LargeBinary(Some(bytes)) => opaque::bytes_of(bytes, of),
+        _ => None,
+    }
 }

@@ -13,9 +13,10 @@ use storage::{Pair, Snapshot};
 use types::schema::KeyOrder;
 
 use super::index_order::{Order, Ordered};
-use super::race::{self, Runner, Walk};
+use super::race::{self, Runner};
 use super::reader::FoundRow;
 use super::row_reader::{RowAccess, RowReader};
+use super::walk::Walk;
 use super::ways::Way;
 use crate::limits::FIRST_ROWS_MAX;
 

@@ -89,12 +89,23 @@ fn nearest(sort: &Sort, limit: usize) -> Result<Option<LogicalPlan>> {
         is_by_distance: true,
         ..Wanted::new(vec![term.clone()], limit)
     };
-    Ok(match wanted.find(&sort.input, false)? {
-        Some((input, first, _)) if is_repeatable(&LogicalPlan::Sort(sort.clone()))? => {
-            Some(FirstRows::by_score(input, first, term.expr.clone()))
-        }
+    Ok(match wanted.by_score(&sort.input)? {
+        Some(input) if is_repeatable(&LogicalPlan::Sort(sort.clone()))? => Some(input),
         _ => None,
     })
+}
+
+/// Returns true for a window function whose values do not depend on rows that are later by `term`.
+fn ranks_by(call: &Expr, term: &Term) -> bool {
+    let plain = |term: &Term| term.with_expr(term.expr.clone().unalias_nested().data);
+    match call {
+        Expr::Alias(alias) => ranks_by(&alias.expr, term),
+        Expr::WindowFunction(call) => {
+            matches!(call.fun.name(), "rank" | "dense_rank" | "row_number")
+                && call.params.order_by.first().map(plain) == Some(plain(term))
+        }
+        _ => false,
+    }
 }
 
 fn first_of(input: Arc<LogicalPlan>, limit: usize) -> LogicalPlan {
@@ -317,6 +328,26 @@ impl Wanted {
             }
             _ => return Ok(None),
         }))
+    }
+
+    /// Puts the rounds for an order by a distance below the projections and ranks of a plan.
+    fn by_score(self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+        let term = &self.order[0];
+        let input = match plan {
+            LogicalPlan::Window(node) if node.window_expr.iter().all(|of| ranks_by(of, term)) => {
+                self.by_score(&node.input)?
+            }
+            _ => match self.clone().renamed(plan)? {
+                Some((wanted, input)) => wanted.by_score(input)?,
+                None => {
+                    let (score, found) = (term.expr.clone(), self.find(plan, false)?);
+                    return Ok(
+                        found.map(|(input, first, _)| FirstRows::by_score(input, first, score))
+                    );
+                }
+            },
+        };
+        input.map(|input| with_input(plan, 0, input)).transpose()
     }
 
     /// Tells the audit log which lines are wanted, if a plan returns all of them.

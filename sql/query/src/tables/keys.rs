@@ -14,6 +14,7 @@ use datafusion::logical_expr::{Expr, lit};
 use quick_cache::sync::Cache;
 use sql_functions::time_zone;
 use sql_functions::values::convert;
+use storage::Read;
 use types::Result;
 use types::ids::{IndexId, TableId};
 use types::opaque::OpaqueType;
@@ -54,7 +55,7 @@ pub fn key_of_result(result: Value) -> Value {
 }
 
 /// An index that queries can use.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct IndexKeys {
     pub id: IndexId,
     pub name: String,
@@ -133,6 +134,17 @@ impl KeyCache {
 }
 
 impl TableKeys {
+    /// Returns the other keys if a reader must not use the search indexes. With them, a
+    /// SERIALIZABLE transaction would depend on rows that its other filters exclude.
+    pub fn restricted(&self, read: &dyn Read) -> Option<TableKeys> {
+        (!self.searches.is_empty() && read.is_serializable()).then(|| TableKeys {
+            primary_key: self.primary_key.clone(),
+            indexes: self.indexes.clone(),
+            stale: self.stale.clone(),
+            searches: Vec::new(),
+        })
+    }
+
     fn new(plan: PlanText<'_>, table: &Table) -> Result<TableKeys> {
         let part = |column: &Column| {
             Ok(KeyPart {

@@ -12,7 +12,7 @@ use types::value::Value;
 use super::bounds::{self, Allowed};
 use super::keys::{IndexKeys, KeyPart};
 use super::row_reader::RowAccess;
-use super::search::Sieve;
+use super::search::sieve::Sieve;
 use crate::limits::RANGES_MAX;
 
 /// A lookup of at most this many unique values is preferred to all others.
@@ -134,7 +134,14 @@ impl<'a> Lookup<'a> {
         most: usize,
     ) -> Option<Lookup<'a>> {
         if let Some(index) = self.index.filter(|index| index.searched.is_some()) {
-            self.sieve = Some(Sieve::of(index, filters).filter(|of| of.suits(&self, most))?);
+            let sieve = Sieve::of(index, filters)?;
+            // Postings can only be found if all values before their lexemes are known.
+            if let Sieve::Words(words) = &*sieve
+                && (self.listed < self.parts.len() || self.prefixes.len() * words.count() > most)
+            {
+                return None;
+            }
+            self.sieve = Some(sieve);
         }
         Some(self)
     }

@@ -6,7 +6,7 @@
 //! - [`keys`] describes the keys of a table. [`bounds`] converts filters to values, [`lookups`]
 //!   converts these to ranges of one key, and [`ways`] combines such lookups. [`implied`] proves
 //!   that a partial index has all rows of a query.
-//! - [`ranges`] finds all rows by the way that wins a [`race`].
+//! - [`ranges`] finds all rows by the way that wins a [`race`]. [`walk`] reads keys in turns.
 //! - [`first_rows`] finds the operators that need only the first rows of a table. [`index_order`]
 //!   knows the ways that have their order, [`feed`] reads them in portions, and [`rounds`] runs the
 //!   operators for each portion.
@@ -31,4 +31,5 @@ pub mod row_reader;
 mod scan;
 pub mod search;
 pub mod stored_rows;
+mod walk;
 mod ways;

@@ -36,6 +36,7 @@ pub struct StoredTable {
 impl StoredTable {
     /// Creates the provider.
     pub fn new(read: Arc<dyn Snapshot>, access: RowAccess, keys: Arc<TableKeys>) -> StoredTable {
+        let keys = keys.restricted(&*read).map_or(keys, Arc::new);
         StoredTable {
             read,
             table: Arc::clone(access.table()),

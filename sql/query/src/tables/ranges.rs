@@ -16,7 +16,7 @@ use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{self, Lookup};
 use super::race::{self, Runner};
 use super::row_reader::RowAccess;
-use super::search;
+use super::search::sieve;
 use super::ways::{Choices, Way};
 use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX};
 
@@ -47,7 +47,8 @@ pub fn row_ranges(
     keys: &TableKeys,
     filters: &[Expr],
 ) -> Result<RowRanges> {
-    let search = Search::new(read, access, keys, filters)?;
+    let restricted = keys.restricted(read);
+    let search = Search::new(read, access, restricted.as_ref().unwrap_or(keys), filters)?;
     if let Some(found) = search.rows(LOOKUP_ROWS_MAX)? {
         return Ok(found);
     }
@@ -332,7 +333,7 @@ impl<'a> Check<'a> {
         let Some(stored) = read.get(&head)? else {
             return Ok(false);
         };
-        let payload = search::entry(&head, &stored)?.payload;
+        let payload = sieve::entry(&head, &stored)?.payload;
         let mut lookups = self.way.0.iter().filter(|lookup| lookup.contains(&head));
         Ok(lookups.any(|lookup| lookup.sieve.iter().all(|sieve| sieve.admits(payload))))
     }

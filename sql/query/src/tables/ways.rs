@@ -14,7 +14,7 @@ use super::implied;
 use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{Lookup, PartBounds};
 use super::row_reader::RowAccess;
-use super::search::Sieve;
+use super::search::sieve::Sieve;
 use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX, WAYS_MAX};
 
 /// Lookups that together find every row that passes the filters. An OR needs one for each operand.

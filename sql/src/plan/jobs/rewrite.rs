@@ -412,6 +412,9 @@ fn with_new_types(table: &Table, columns: &[(ColumnId, Column)]) -> Table {
         }
     }
     for index in &mut after.indexes {
+        index.is_filled &= columns
+            .iter()
+            .all(|(id, new)| index.accepts_retyped(*id, new));
         renumber(&mut index.columns, columns);
     }
     renumber(&mut after.primary_key, columns);

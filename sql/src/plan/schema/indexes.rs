@@ -13,6 +13,7 @@ use sql_syntax::names::{QualifiedName, check_new, fold, generated};
 use sql_syntax::parse::columns_in;
 use sql_syntax::statement::{CreateIndex, DropObject, IndexedValue};
 use sqlparser::ast::Expr;
+use storage::check::under;
 use storage::keys::{Kind, catalog as keys, rows as row_keys};
 use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
@@ -270,7 +271,13 @@ pub(super) fn add(
     let rows = match rows {
         Some(rows) => Some(rows),
         None if !table.indexes[number].has_entries() => Some(Vec::new()),
-        None if table.indexes[number].is_filled => whole::few_rows(context, draft, table)?,
+        // A migration would otherwise conflict with every write to the table.
+        None if table.indexes[number].is_filled
+            && large == Large::AtOnce
+            && has_rows(context, table)? =>
+        {
+            None
+        }
         None => whole::all_rows(context, draft, table, large)?,
     };
     match rows {
@@ -288,6 +295,15 @@ pub(super) fn add(
     table.indexes[number].has_interval = has_interval;
     put_name(draft, table, &table.indexes[number]);
     Ok(())
+}
+
+fn has_rows(context: &Context<'_>, table: &Table) -> Result<bool> {
+    let first = under(
+        context.snapshot(),
+        &row_keys::table_prefix(table.storage_id()),
+    )
+    .next();
+    Ok(first.transpose()?.is_some())
 }
 
 /// Decides whether the last index of a table, which is new and has a method, gets entries.

@@ -270,7 +270,7 @@ fn copied_index(
         nulls_not_distinct: index.nulls_not_distinct,
         table: create.name.clone(),
         keys,
-        stays_empty: !index.has_entries(),
+        stays_empty: !index.has_entries() && !table.is_temporary(),
         included: Vec::new(),
         condition: condition.map(|text| expressions.parse(text)).transpose()?,
     }))

@@ -295,9 +295,13 @@ fn check(
     check_generated(table, column)?;
     check_references(context, table, (column, after), change)?;
     let to = after.data_type;
+    // An index that cannot search the new type becomes empty.
     let refuses = |index: &Index| {
-        index.columns.contains(&column.id)
-            && !index.accepts_column(after, index.columns.last() == Some(&column.id))
+        !Index {
+            is_filled: false,
+            ..index.clone()
+        }
+        .accepts_retyped(column.id, after)
     };
     let is_key = table.primary_key.contains(&column.id);
     if (is_key && !to.is_indexable()) || table.indexes.iter().any(refuses) {

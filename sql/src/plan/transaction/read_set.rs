@@ -6,15 +6,12 @@
 //!
 //! At the COMMIT of a SERIALIZABLE transaction, apply checks this for rows, index entries and the
 //! definitions of tables, but not for other records, such as users and the positions of topics.
-//!
-//! A search by an index can read more keys than a scan. So its reads have no limit: if they are too
-//! many, the condition is that nobody has written to the table.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_catalog::failure;
+use sql_syntax::statement::Isolation;
 use storage::keys::{Kind, rows};
 use storage::{Direction, KeyRange, Pair, Read, Scan, Snapshot};
 use types::command::Expectation;
@@ -22,11 +19,11 @@ use types::ids::{LogIndex, TableId, Version};
 use types::{Error, ErrorCode, Result};
 
 use crate::limits::{SERIALIZABLE_READS_MAX, SERIALIZABLE_READS_MAX_BYTES};
-use crate::plan::unchanged::table_unchanged;
 
 /// A snapshot that records what is read from it.
 pub(super) struct ReadSet {
     base: Arc<dyn Snapshot>,
+    isolation: Isolation,
     /// The reads of the statements that have ended.
     earlier: Mutex<Record>,
     /// The reads of the current statement.
@@ -37,10 +34,6 @@ pub(super) struct ReadSet {
 struct Record {
     /// Rows, index entries and the definitions of tables.
     data: Reads,
-    /// The storage ids of the tables whose search indexes were read.
-    searched: BTreeSet<TableId>,
-    /// The keys of these tables that a statement has read from then on. They are not in `data`.
-    searches: Reads,
     /// Other values with a version.
     others: Reads,
     /// The storage ids of the tables whose rows were read, each with the state of the first read.
@@ -53,13 +46,8 @@ impl Record {
     /// Returns the reads to which a key has to be added, if any.
     fn reads_of(&mut self, key: &[u8]) -> Option<&mut Reads> {
         use Kind::*;
-        let is_searched = || rows::storage_id(key).is_some_and(|of| self.searched.contains(&of));
         let reads = match Kind::of(key)? {
-            Row | Index | UniqueIndex if is_searched() => &mut self.searches,
-            Search | Posting | Pending => {
-                self.searched.extend(rows::storage_id(key));
-                &mut self.searches
-            }
+            Search | Posting | Pending => &mut self.data,
             Table | TableName | Row | Index | UniqueIndex => &mut self.data,
             // These never belong to the snapshot of a transaction.
             Grant | SequencePosition | LastDrop => return None,
@@ -73,20 +61,6 @@ impl Record {
             }
         };
         (!reads.is_full()).then_some(reads)
-    }
-
-    /// Returns the conditions under which `data` and `searches` are the same as in `base`.
-    fn expectations(&self, base: &dyn Read) -> failure::Result<Vec<Expectation>> {
-        let (data, searches) = (&self.data, &self.searches);
-        let mut all = data.expectations();
-        if are_too_many(data.count + searches.count, data.bytes + searches.bytes) {
-            for table in &self.searched {
-                all.push(table_unchanged(base, *table)?);
-            }
-        } else {
-            all.extend(searches.expectations());
-        }
-        Ok(all)
     }
 
     fn add_table(&mut self, key: &[u8], state: &Arc<dyn Snapshot>) {
@@ -121,9 +95,10 @@ struct FoundPair {
 }
 
 impl ReadSet {
-    pub fn new(base: Arc<dyn Snapshot>) -> ReadSet {
+    pub fn new(base: Arc<dyn Snapshot>, isolation: Isolation) -> ReadSet {
         ReadSet {
             base,
+            isolation,
             earlier: Mutex::default(),
             current: Mutex::default(),
         }
@@ -134,8 +109,6 @@ impl ReadSet {
         let current = std::mem::take(&mut *lock(&self.current));
         let mut earlier = lock(&self.earlier);
         earlier.data.absorb(current.data);
-        earlier.searched.extend(current.searched);
-        earlier.searches.absorb(current.searches);
         earlier.others.absorb(current.others);
         earlier.is_pinned |= current.is_pinned;
         for (table, state) in current.tables {
@@ -157,8 +130,7 @@ impl ReadSet {
         if earlier.is_pinned || earlier.data.is_full() || earlier.others.is_full() {
             return None;
         }
-        let data = earlier.expectations(&*self.base).ok()?;
-        Some([data, earlier.others.expectations()].concat())
+        Some([earlier.data.expectations(), earlier.others.expectations()].concat())
     }
 
     /// Takes the reads of the earlier statements to another state. `has_same_results` is true if
@@ -177,7 +149,7 @@ impl ReadSet {
         }
         ReadSet {
             earlier: Mutex::new(earlier),
-            ..ReadSet::new(base)
+            ..ReadSet::new(base, self.isolation)
         }
     }
 
@@ -197,9 +169,9 @@ impl ReadSet {
     }
 
     /// Returns the expectations that everything that was read is unchanged.
-    pub fn expectations(&self) -> failure::Result<Vec<Expectation>> {
+    pub fn expectations(&self) -> Result<Vec<Expectation>> {
         self.check()?;
-        lock(&self.earlier).expectations(&*self.base)
+        Ok(lock(&self.earlier).data.expectations())
     }
 }
 
@@ -369,6 +341,10 @@ impl Read for ReadSet {
 
     fn file_bytes(&self, range: &KeyRange) -> storage::Result<u64> {
         self.base.file_bytes(range)
+    }
+
+    fn is_serializable(&self) -> bool {
+        self.isolation == Isolation::Serializable
     }
 
     fn unrecorded(&self) -> Option<&dyn Snapshot> {

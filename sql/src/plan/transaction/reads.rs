@@ -102,7 +102,7 @@ impl Transaction {
     /// Replaces the state before a transaction that has no changes yet, and forgets its reads.
     pub fn restart_on(&mut self, base: Arc<dyn Snapshot>) {
         if let Some(reads) = &mut self.reads {
-            *reads = Arc::new(ReadSet::new(Arc::clone(&base)));
+            *reads = Arc::new(ReadSet::new(Arc::clone(&base), self.isolation));
         }
         self.base = base;
     }

@@ -3,17 +3,21 @@
 //! They are stored twice: as parts in their order, for the envelope, and as a [`Layer`] by key, for
 //! the later statements of the transaction.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::failure::Result;
+use storage::check::Fields;
+use storage::keys::Kind;
 use storage::layer::Layer;
 use storage::{Batch, KeyRange, Op, Snapshot};
 use types::command::{Command, Envelope, Expectation};
+use types::ids::TableId;
 use types::{Error, ErrorCode};
 
-use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands};
+use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands, writes};
 use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use crate::plan::draft::{Plan, Size};
 
@@ -48,6 +52,8 @@ pub struct Spill {
     /// Numbers of expectations and of commands in the parts.
     counts: (usize, usize),
     size: Size,
+    /// See [`defined_tables`].
+    defined: BTreeSet<TableId>,
     /// What remains of the parts after a rollback, see [`after_rollback`].
     numbers: (Vec<Expectation>, Vec<Command>),
 }
@@ -163,6 +169,7 @@ impl Spill {
             parts: 0,
             counts: (0, 0),
             size: Size::default(),
+            defined: BTreeSet::new(),
             numbers: (Vec::new(), Vec::new()),
         }
     }
@@ -229,6 +236,7 @@ impl Spill {
             Ok::<_, Error>(Arc::clone(self.stored.insert(stored)))
         })?;
         let numbers = after_rollback(&part.expectations, &part.commands);
+        self.defined.extend(defined_tables(None, &part.commands));
         self.numbers.0.extend(numbers.0);
         self.numbers.1.extend(numbers.1);
         self.counts.0 += part.expectations.len();
@@ -249,6 +257,15 @@ impl std::fmt::Debug for Spill {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Spill of {} bytes", self.size.all)
     }
+}
+
+/// Returns the tables whose records a transaction changes, on disk or with these commands.
+pub fn defined_tables(spill: Option<&Spill>, commands: &[Command]) -> BTreeSet<TableId> {
+    let changes = writes(commands).flat_map(|write| &write.changes);
+    let records = changes.filter(|change| Kind::of(&change.key) == Some(Kind::Table));
+    let mut tables = spill.map(|spill| spill.defined.clone()).unwrap_or_default();
+    tables.extend(records.filter_map(|change| Fields::of(&change.key).u32().ok()));
+    tables
 }
 
 fn prefix(space: &dyn SpillSpace, generation: u32) -> Vec<u8> {

@@ -321,6 +321,11 @@ impl Index {
         self.accepts(column.data_type, is_last) && !(is_json && self.has_entries())
     }
 
+    /// Returns true if the column with this id can get another definition.
+    pub fn accepts_retyped(&self, id: ColumnId, after: &Column) -> bool {
+        !self.columns.contains(&id) || self.accepts_column(after, self.columns.last() == Some(&id))
+    }
+
     /// Returns true if the index needs [`Feature::JsonbIndexes`]. `columns` are those of its table.
     /// The types of expressions are not known here.
     pub(super) fn needs_jsonb_version(&self, columns: &[Column]) -> bool {

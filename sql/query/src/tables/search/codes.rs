@@ -17,8 +17,8 @@ use bytes::{Buf, BufMut};
 use types::opaque::vector;
 
 const HEADER_BYTES: usize = 32;
-/// The sum of this many products of a level and an `i16` fits into an `i32`.
-const BLOCK: usize = 256;
+/// Number of products that are added in vector registers. Up to 256 fit into an `i32`.
+const BLOCK: usize = 32;
 /// The functions of [`vector`] divide their terms among at least this many sums.
 const LANES: f64 = 16.0;
 /// Beyond this squared length, sums of 32-bit floats may overflow.
@@ -191,13 +191,17 @@ impl Target {
 /// Returns the exact product. Checks for overflow would keep the compiler from using vector
 /// registers.
 fn product(query: &[i16], levels: &[u8]) -> f64 {
-    let mut total = 0.0;
-    for (query, levels) in query.chunks(BLOCK).zip(levels.chunks(BLOCK)) {
+    let part = |query: &[i16], levels: &[u8]| {
         let mut sum = 0_i32;
         for (a, b) in query.iter().zip(levels) {
             sum = sum.wrapping_add(i32::from(*a).wrapping_mul(i32::from(*b)));
         }
-        total += f64::from(sum);
+        f64::from(sum)
+    };
+    let (query, levels) = (query.as_chunks::<BLOCK>(), levels.as_chunks::<BLOCK>());
+    let mut total = part(query.1, levels.1);
+    for (query, levels) in query.0.iter().zip(levels.0) {
+        total += part(query, levels);
     }
     total
 }

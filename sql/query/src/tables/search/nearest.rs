@@ -19,15 +19,17 @@ use types::schema::KeyOrder;
 
 use super::codes::Estimate;
 use super::scores::{Formula, Score};
-use super::{CODES_PER_ROW, Sieve, entry};
+use super::sieve::{Sieve, entry};
+use super::sifting::CODES_PER_ROW;
 use crate::limits::{FIRST_ROWS_MAX, LOOKUP_ROWS_MAX};
 use crate::tables::implied;
 use crate::tables::keys::TableKeys;
 use crate::tables::lookups::{Lookup, PartBounds};
-use crate::tables::race::{self, Runner, Walk};
+use crate::tables::race::{self, Runner};
 use crate::tables::ranges::with_policies;
 use crate::tables::reader::{FoundRow, Path};
 use crate::tables::row_reader::{RowAccess, RowReader};
+use crate::tables::walk::Walk;
 use crate::tables::ways::{Choices, Way};
 
 /// Number of candidates that the first pass over the codes keeps, besides four for each wanted row.

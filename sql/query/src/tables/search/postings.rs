@@ -13,8 +13,8 @@ use storage::search::with_kind;
 use storage::{KeyRange, Read};
 
 use super::words::Words;
-use crate::tables::race::Walk;
 use crate::tables::reader::Path;
+use crate::tables::walk::Walk;
 
 /// Maximum number of postings of a lexeme that are read ahead.
 const AHEAD_MAX: usize = 512;

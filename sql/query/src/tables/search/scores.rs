@@ -4,8 +4,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator};
 use types::opaque::OpaqueType;
 
-use super::bytes_of;
 use super::codes::{Estimate, Metric, Target};
+use crate::tables::bounds::bytes_of;
 
 /// Maximum number of operations around a distance. With [`constant`], they cannot overflow.
 const STEPS_MAX: usize = 8;

@@ -6,8 +6,8 @@ use storage::search;
 use types::opaque::OpaqueType;
 use types::opaque::search::tsquery::{Node, Operator, Query};
 
-use super::bytes_of;
 use crate::limits::{RANGES_MAX, SEARCH_DEPTH_MAX};
+use crate::tables::bounds::bytes_of;
 
 /// A condition on the lexemes of a document, as its index has them.
 #[derive(Clone, Debug)]

@@ -33,6 +33,8 @@ fn main() {
         .method(call("put", "Put", "PutRequest", "Done"))
         .method(call("get", "Get", "GetRequest", "GetResponse"))
         .method(call("discard", "Discard", "DiscardRequest", "Done"))
+        .method(call("probe", "Probe", "ProbeRequest", "ProbeResponse"))
+        .method(call("held", "Held", "Done", "HeldResponse"))
         .build();
     let pull = Method::builder()
         .name("pull")

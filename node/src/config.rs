@@ -143,6 +143,9 @@ pub struct ServeArgs {
     /// Largest file in a row, in bytes [default: 1073741824]
     #[arg(long, env = "DUET_FILE_MAX_BYTES", value_name = "N")]
     pub file_max_bytes: Option<u64>,
+    /// Disk space for copies of the files that are in a bucket, in bytes [default: 1073741824]
+    #[arg(long, env = "DUET_FILE_CACHE_BYTES", value_name = "N")]
+    pub file_cache_bytes: Option<u64>,
     /// Seconds between searches for files that no row or message refers to; an upload can take at
     /// least this long [default: 3600]
     #[arg(long, env = "DUET_FILE_SWEEP_SECONDS", value_name = "N")]

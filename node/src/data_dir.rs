@@ -8,6 +8,7 @@
 //! <data-dir>/raft/          log, state and snapshots, managed by the raft crate
 //! <data-dir>/files/         the bytes of files in rows, see `storage::chunks`
 //! <data-dir>/files-new/     parts of files that are being written
+//! <data-dir>/files-cache/   parts of files that are in a bucket
 //! <data-dir>/queries/       data of queries that does not fit into memory; emptied at each start
 //! ```
 

@@ -8,6 +8,7 @@
 
 mod accept;
 mod backup;
+mod bucket;
 mod cli;
 mod config;
 mod data_dir;

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, Error, parts};
-use types::command::{Change, CommandKind, CompareDigest, Entry, Envelope, Staged};
+use types::command::{
+    Change, CommandKind, CompareDigest, Entry, Envelope, ExpectationKind, Staged,
+};
 use types::ids::{LogIndex, WallTimeUs};
 use types::outcome::Outcome;
 
@@ -30,7 +32,7 @@ pub struct ArchivedEntry {
     pub index: LogIndex,
     /// The entry as [`codec::encode`] returns it.
     pub record: Vec<u8>,
-    /// Keys of the files whose records the entry writes.
+    /// Keys of the files that the entry may add.
     pub files: Vec<Bytes>,
 }
 
@@ -55,8 +57,7 @@ fn archived(entry: &LogEntry) -> storage::Result<ArchivedEntry> {
         Payload::Normal(proposal) => {
             let decoded = proposal.decode();
             let decoded = decoded.map_err(|error| corrupt(index, &error))?;
-            let written = file_changes(&decoded).filter(|change| change.after.is_some());
-            written.map(|change| change.key.clone()).collect()
+            decoded.envelopes.iter().flat_map(added_files).collect()
         }
         Payload::Blank | Payload::Membership(_) => Vec::new(),
     };
@@ -67,6 +68,19 @@ fn archived(entry: &LogEntry) -> storage::Result<ArchivedEntry> {
     })
 }
 
+/// Leaves out the files whose records only change. The archive or its backup has their chunks,
+/// which this node may have to read from a bucket.
+fn added_files(envelope: &Envelope) -> Vec<Bytes> {
+    let written = file_changes(envelope).filter(|change| change.after.is_some());
+    let mut keys: BTreeSet<&Bytes> = written.map(|change| &change.key).collect();
+    for expected in &envelope.expectations {
+        if expected.kind() == ExpectationKind::Version {
+            keys.remove(&expected.key);
+        }
+    }
+    keys.into_iter().cloned().collect()
+}
+
 /// Returns the keys of the files that the entries of an archived part remove.
 pub fn removed_files(part: &[u8]) -> storage::Result<Vec<Bytes>> {
     let mut keys = Vec::new();
@@ -75,7 +89,8 @@ pub fn removed_files(part: &[u8]) -> storage::Result<Vec<Bytes>> {
         if let Payload::Normal(proposal) = payload {
             let entry = proposal.decode();
             let entry = entry.map_err(|error| corrupt(log_id.index, &error))?;
-            let removed = file_changes(&entry).filter(|change| change.after.is_none());
+            let changes = entry.envelopes.iter().flat_map(file_changes);
+            let removed = changes.filter(|change| change.after.is_none());
             keys.extend(removed.map(|change| change.key.clone()));
         }
     }
@@ -89,8 +104,8 @@ fn decode(record: &[u8]) -> storage::Result<LogEntry> {
     })
 }
 
-fn file_changes(entry: &Entry) -> impl Iterator<Item = &Change> {
-    let writes = commands(entry).filter_map(|command| match command {
+fn file_changes(envelope: &Envelope) -> impl Iterator<Item = &Change> {
+    let writes = commands(envelope).filter_map(|command| match command {
         CommandKind::Write(write) => Some(&write.changes),
         _ => None,
     });
@@ -98,9 +113,8 @@ fn file_changes(entry: &Entry) -> impl Iterator<Item = &Change> {
     changes.filter(|change| Kind::of(&change.key) == Some(Kind::File))
 }
 
-fn commands(entry: &Entry) -> impl Iterator<Item = &CommandKind> {
-    let envelopes = entry.envelopes.iter();
-    let commands = envelopes.flat_map(|envelope| &envelope.commands);
+fn commands(envelope: &Envelope) -> impl Iterator<Item = &CommandKind> {
+    let commands = envelope.commands.iter();
     commands.filter_map(|command| command.kind.as_ref())
 }
 
@@ -257,7 +271,7 @@ impl Replay {
     /// Compares the digest of this state with that of the original cluster, if the entry contains
     /// one.
     fn compare_digests(&mut self, entry: &Entry) -> storage::Result<()> {
-        for command in commands(entry) {
+        for command in entry.envelopes.iter().flat_map(commands) {
             match command {
                 // A backup contains no node ids, so this entry can assign another id than in the
                 // original cluster.

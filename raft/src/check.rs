@@ -4,7 +4,7 @@
 use prost::Message;
 use storage::check::{Fields, versioned, violation};
 use storage::keys::{Kind, catalog, meta, topics as keys};
-use storage::{Read, Result, ensure};
+use storage::{Read, Result, ensure, file_copies};
 use types::schema::{BackupRecord, ClusterRecord};
 
 use crate::applied::AppliedState;
@@ -18,7 +18,7 @@ type Rule = fn(&dyn Read, &[u8], &[u8]) -> Result<()>;
 /// # Errors
 /// If the state cannot be read.
 pub fn state(read: &dyn Read) -> Result<Vec<String>> {
-    let mut violations = Vec::new();
+    let mut violations = file_copies::violations(read)?;
     for kind in Kind::ALL {
         if let Some(rule) = rule(kind) {
             let check = |key: &[u8], value: &[u8]| rule(read, key, value);
@@ -44,7 +44,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
         | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse
-        | Child | Search | Posting | Pending => {
+        | FileMove | FileCopy | FileGarbage | Child | Search | Posting | Pending => {
             return None;
         }
     })
@@ -80,6 +80,11 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
             && read.get(&meta::user_statements())?.is_some()
     } else if key == meta::idempotency_swept() {
         Kind::of(value) == Some(Kind::IdempotencyAge)
+    } else if key == meta::files_to() {
+        file_copies::setting(read).map(|_| true)?
+    } else if key == meta::walked_files() {
+        let next = versioned(versioned(value)?.1)?.1;
+        next == file_copies::WALKED || Kind::of(next) == Some(Kind::File)
     } else if key == meta::indexed_files() {
         let next = versioned(value)?.1;
         next == storage::file_uses::COMPLETE || Kind::of(next).is_some()

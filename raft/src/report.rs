@@ -16,6 +16,18 @@ pub struct Report {
     /// The error of the last attempt to archive the log, if it has failed.
     #[prost(string, optional, tag = "3")]
     pub archive_failure: Option<String>,
+    /// The error of the node's last use of the bucket of files, if it has failed.
+    #[prost(string, optional, tag = "4")]
+    pub bucket_failure: Option<String>,
+    /// Number of files that wait to move to a bucket or from one. Only the leader counts them.
+    #[prost(uint64, tag = "5")]
+    pub waiting_files: u64,
+    /// The same for files that wait to be deleted from a bucket.
+    #[prost(uint64, tag = "6")]
+    pub undeleted_files: u64,
+    /// Size of the node's cache of files.
+    #[prost(uint64, tag = "7")]
+    pub file_cache_bytes: u64,
 }
 
 /// The reason why a node has not responded to another one.
@@ -33,7 +45,7 @@ pub struct ConnectionError {
 }
 
 /// Shortens an error for the status, and replaces its control characters with spaces.
-pub(crate) fn one_line(error: &str) -> String {
+pub fn one_line(error: &str) -> String {
     let start = error.chars().take(STATUS_ERROR_MAX_CHARS);
     let printable = start.map(|c| if c.is_control() { ' ' } else { c });
     printable.collect()

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use storage::keys::Kind;
-use storage::{Batch, Durability, KeyRange, Op, Snapshot, parts};
+use storage::{Batch, Durability, KeyRange, Op, Snapshot, file_copies, parts};
 use types::ids::{LogIndex, WallTimeUs};
 
 use crate::apply;
@@ -72,6 +72,8 @@ impl Restore {
             for kind in [Kind::Node, Kind::NodeNonce] {
                 batch.delete_range(KeyRange::prefix(&kind.prefix()));
             }
+            // The backup has all files, and the objects belong to the old cluster.
+            file_copies::clear(&mut batch);
             apply::assign_node_id(&mut batch, node_id, &nonce);
             engine.write(&batch.into_ops(), Durability::Flushed)?;
             Ok(copy)

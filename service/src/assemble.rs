@@ -100,7 +100,7 @@ pub fn assemble(
         accounts.clone(),
         catalog.clone(),
         planning.clone(),
-        (topics.clone(), jobs),
+        (topics.clone(), jobs, settings.files.buckets.clone()),
         Spills::new(settings.query_disk, free_bytes),
         metrics.clone(),
     );

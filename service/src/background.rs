@@ -56,6 +56,7 @@ impl Background {
         });
         tokio::spawn(files.clone().keep_chunks());
         tokio::spawn(files.clone().remove_unused());
+        files.start_bucket_tasks();
     }
 
     /// Returns the service for the scheduled backups.

@@ -15,7 +15,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::AppliedState;
 use storage::Read;
-use storage::chunks::Hold;
 use storage::keys::meta;
 use storage::parts;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -38,7 +37,7 @@ use super::auth::{change, write};
 use super::call::{CallFailure, Reply};
 use super::consensus::{Consensus, View, no_leader};
 use super::fatal::{self, Fatal};
-use super::files::FileService;
+use super::files::{FileService, Hold};
 use super::handler::{CallContext, Handler, HandlerResult, Json, OpensStream};
 use super::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::limits::{BACKUP_CHUNKS_LISTED_MAX, BACKUP_DEFAULT_MIB_PER_SECOND};
@@ -143,9 +142,8 @@ impl BackupService {
                            that one, or use another node";
             Error::new(ErrorCode::Overloaded, message)
         })?;
-        // Hold the chunks before taking the snapshot, so that this node does not remove any that
-        // the files of the snapshot need.
-        let hold = self.files.hold_chunks();
+        // Hold the files before taking the snapshot, so that all of its files stay readable.
+        let hold = self.files.hold();
         let view = view.await?;
         let start = BackupStart {
             after,

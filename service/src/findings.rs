@@ -59,7 +59,7 @@ pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
     found.extend(growth(status, &quorum).filter(|_| can_write));
     found.extend(members().filter_map(|member| disk(member, can_write)));
     found.extend(members().filter_map(missing_files));
-    found.extend(members().flat_map(failed_backups));
+    found.extend(members().flat_map(failed_tasks));
     found.extend(silent_archiver(status));
     found.extend(even(&quorum).filter(|_| can_write));
     found.extend(members().flat_map(lagging_or_draining));
@@ -227,10 +227,11 @@ fn missing_files(member: &Member) -> Option<Finding> {
     ))
 }
 
-fn failed_backups(member: &Member) -> impl Iterator<Item = Finding> {
+fn failed_tasks(member: &Member) -> impl Iterator<Item = Finding> {
     let failures = [
         ("make the scheduled backup", &member.backup_failure),
         ("archive the log", &member.archive_failure),
+        ("use the bucket of files", &member.bucket_failure),
     ];
     failures.into_iter().filter_map(|(task, error)| {
         Some(finding(

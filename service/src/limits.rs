@@ -177,6 +177,30 @@ pub const FILE_REPAIR_BYTES_PER_SECOND: u64 = 32 * MIB as u64;
 pub const FILE_SWEEP_STEP_BYTES: usize = 4 * MIB;
 /// Records that one such step changes. Further steps change the rest.
 pub const FILE_SWEEP_RECORDS: usize = 100;
+/// Timeout of a request to the bucket of files. Beyond: 503 `CLUSTER_UNAVAILABLE` for a download.
+pub const BUCKET_REQUEST_MAX_MS: u64 = 10_000;
+/// In-flight requests of a node to one bucket. Beyond: they wait.
+pub const BUCKET_REQUESTS_MAX: usize = 64;
+/// The same for one user, and for the node's own work.
+pub const BUCKET_REQUESTS_PER_USER: usize = 8;
+/// Files that the leader copies at the same time. It deletes as many, and a backup reads as many.
+pub const BUCKET_FILES_IN_FLIGHT: usize = 4;
+/// Files that the leader moves or deletes for one log entry. Further steps do the rest.
+pub const BUCKET_STEP_FILES: usize = 100;
+/// Such a step takes no further files once they have this size.
+pub const BUCKET_STEP_BYTES: u64 = 64 * MIB as u64;
+/// Files that one step compares with a new `files_to`, or objects that it compares with the state.
+pub const BUCKET_WALK_FILES: usize = 500;
+/// Interval at which the leader looks for files to move or to delete, also after a failure.
+pub const BUCKET_LOOK_INTERVAL_MS: u64 = 1_000;
+/// Longest pause after a step whose writes or deletes were refused. Each request can cost money.
+pub const BUCKET_PAUSE_MAX_MS: u64 = 30_000;
+/// Time for which a backup repeats the read of a chunk from a bucket. Beyond: the backup fails.
+pub const BUCKET_BACKUP_RETRY_MS: u64 = 15_000;
+/// Interval at which each node checks that it reaches the bucket.
+pub const BUCKET_CHECK_INTERVAL_MS: u64 = 10_000;
+/// Timeout for asking a member about its backups. Beyond: objects are deleted regardless of them.
+pub const BUCKET_HELD_MAX_MS: u64 = 5_000;
 
 // ---- Topics and groups -----------------------------------------------------------------------
 

@@ -189,3 +189,5 @@ pub const WAKE_URL_MAX_BYTES: usize = 2_048;
 pub const WAKE_KEY_MIN_BYTES: usize = 24;
 /// Maximum length of the key in a `wake_secret`. Beyond: 400 `INVALID_INPUT`.
 pub const WAKE_KEY_MAX_BYTES: usize = 64;
+/// Longest value of `files_to`. Beyond: 400 `INVALID_INPUT`.
+pub const FILES_TO_MAX_BYTES: usize = 512;

@@ -4,6 +4,7 @@
 //! <data-dir>/files/NAME     a recent chunk; NAME is the SHA-256 of its bytes, in hexadecimal
 //! <data-dir>/files/NA/NAME  a settled chunk, under the first two digits of its name
 //! <data-dir>/files-new/N    a chunk that is being written; removed at the next start
+//! <data-dir>/files-cache/SUB.ID.NAME  a chunk of the file SUB/ID, which is in a bucket
 //!
 //! chunk := "DUETFILE"
 //!          format (u32, 1)
@@ -17,6 +18,8 @@
 //! always complete. It never changes. While a backup is made, [`ChunkStore::hold`] keeps chunks
 //! from being removed. Releases up to f516a101 know only the directory of recent chunks.
 
+mod cache;
+
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -26,6 +29,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use sha2::{Digest, Sha256};
 use types::file::{ChunkName, FileId, hex};
 use types::planted::{self, Bug};
+
+pub use self::cache::Cache;
 
 const MAGIC: &[u8; 8] = b"DUETFILE";
 const FORMAT: u32 = 1;
@@ -71,6 +76,7 @@ pub struct ChunkStore {
     new: PathBuf,
     next_new: AtomicU64,
     holds: Arc<()>,
+    cache: Cache,
 }
 
 /// A guard from [`ChunkStore::hold`]. No chunk is removed while it exists.
@@ -95,7 +101,33 @@ impl ChunkStore {
             new,
             next_new: AtomicU64::new(0),
             holds: Arc::default(),
+            cache: Cache::new(data_dir.join("files-cache")),
         })
+    }
+
+    /// Gives the cache this size. It has none by default.
+    pub fn with_cache(mut self, max_bytes: u64) -> io::Result<ChunkStore> {
+        self.cache.load(max_bytes)?;
+        Ok(self)
+    }
+
+    /// Returns the cache.
+    pub fn cache(&self) -> &Cache {
+        &self.cache
+    }
+
+    /// Adds a chunk to the cache.
+    pub fn put_cached(&self, file: FileId, name: ChunkName, chunk: &[u8]) -> io::Result<()> {
+        self.with_new_path(|new| {
+            fs::write(new, chunk)?;
+            self.cache.take(new, file, name)
+        })
+    }
+
+    /// Moves a chunk to the cache, if it exists. Its file must be in a bucket.
+    pub fn release(&self, file: FileId, name: ChunkName) -> io::Result<()> {
+        self.find(&name, |path| self.cache.take(&path, file, name))
+            .map(drop)
     }
 
     /// Returns the directories of the store in a data directory.
@@ -106,19 +138,23 @@ impl ChunkStore {
     /// Stores a chunk durably, and returns its name. Replaces a damaged chunk with the same name.
     pub fn put(&self, chunk: &[u8]) -> io::Result<ChunkName> {
         let name = name_of(chunk);
-        let number = self.next_new.fetch_add(1, Ordering::Relaxed);
-        let new = self.new.join(number.to_string());
-        let write = || {
-            let mut file = File::create(&new)?;
+        let write = |new: &Path| {
+            let mut file = File::create(new)?;
             file.write_all(chunk)?;
             if planted::has(Bug::FileNotSynced) {
-                return fs::rename(&new, self.path(&name));
+                return fs::rename(new, self.path(&name));
             }
             file.sync_all()?;
-            fs::rename(&new, self.path(&name))?;
+            fs::rename(new, self.path(&name))?;
             sync(&self.complete)
         };
-        write().map(|()| name).inspect_err(|_| {
+        self.with_new_path(write).map(|()| name)
+    }
+
+    fn with_new_path(&self, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+        let number = self.next_new.fetch_add(1, Ordering::Relaxed);
+        let new = self.new.join(number.to_string());
+        write(&new).inspect_err(|_| {
             // If this fails too, the next start removes the file.
             drop(fs::remove_file(&new));
         })
@@ -130,7 +166,7 @@ impl ChunkStore {
     /// `InvalidData` if the chunk is damaged.
     pub fn get(&self, name: &ChunkName) -> io::Result<Option<Vec<u8>>> {
         let Some((chunk, path)) = self.find(name, |path| Ok((fs::read(&path)?, path)))? else {
-            return Ok(None);
+            return self.cache.get(name);
         };
         if chunk.len() < HEADER_BYTES || name_of(&chunk) != *name {
             let message = format!("{} is damaged", path.display());
@@ -139,7 +175,7 @@ impl ChunkStore {
         Ok(Some(chunk))
     }
 
-    /// Returns true if the node has the chunk. Does not read it.
+    /// Returns true if the node has the chunk outside of its cache. Does not read it.
     pub fn has(&self, name: &ChunkName) -> io::Result<bool> {
         Ok(self.find(name, fs::metadata)?.is_some())
     }

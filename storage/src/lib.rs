@@ -9,6 +9,7 @@ pub mod check;
 pub mod chunks;
 pub mod engine;
 pub mod error;
+pub mod file_copies;
 pub mod file_uses;
 mod files;
 pub mod keys;

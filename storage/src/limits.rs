@@ -57,3 +57,5 @@ pub const POSTING_KEY_MAX_BYTES: usize = 512;
 /// Size of the postings of one row in one index. Beyond: every search reads the row. This is a part
 /// of the disk format.
 pub const ROW_POSTINGS_MAX_BYTES: usize = 8 * MIB;
+/// A cached chunk counts as at least this size, because it takes a block of the disk.
+pub const CACHED_CHUNK_MIN_BYTES: u64 = 4_096;

@@ -141,7 +141,6 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (storage::keys::children::link((1, "g", 2), 3), "00013a0100000001670001000000020000000000000003"),
         (storage::keys::children::member(&storage::keys::children::family((1, "g", 2), 7, 3), (4, "h", 5), 6), "00013a0200000001670001000000020000000000000007000000000000000300000004680001000000050000000000000006"),
         (storage::keys::children::review((1, "g", 2)), "00013a030000000167000100000002"),
-        (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
         (changes::log(2), "00011900000002"),
         (changes::period(2, version(3, 4)), "00011a00000002000000000000000300000004"),
         (changes::change(2, version(3, 4), Some("ann"), version(5, 6)), "00011a0000000200000000000000030000000401616e6e0001000000000000000500000006"),
@@ -152,13 +151,25 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
     ]
 }
 
+#[rustfmt::skip]
+fn file_keys() -> Vec<(Vec<u8>, &'static str)> {
+    vec![
+        (catalog::file_move(FILE), "00013e00000102abababababababababababababababab"),
+        (catalog::file_copy(FILE), "00013f00000102abababababababababababababababab"),
+        (storage::file_copies::FileCopy { file: FILE, place: 2, attempt: 3 }.garbage_key(), "00014000000102abababababababababababababababab000000020000000000000003"),
+        (meta::files_to(), "00010166696c65735f746f0001"),
+        (meta::walked_files(), "00010177616c6b65645f66696c65730001"),
+        (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
+    ]
+}
+
 fn version(index: u64, ordinal: u32) -> types::ids::Version {
     types::ids::Version { index, ordinal }
 }
 
 #[test]
 fn keys_of_the_state_are_frozen() {
-    let keys = state_keys();
+    let keys = [state_keys(), file_keys()].concat();
     for (key, frozen) in &keys {
         assert_eq!(hex(key), *frozen);
     }

@@ -112,6 +112,15 @@ pub struct Member {
     /// Error of the member's last attempt to archive the log, if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_failure: Option<String>,
+    /// Error of the member's last use of the bucket of files, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket_failure: Option<String>,
+    /// Number of files that wait to move to a bucket or from one, if any. Only the leader has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_files: Option<u64>,
+    /// Number of files that wait to be deleted from a bucket, if any. Only the leader has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undeleted_files: Option<u64>,
     /// Reason why the member does not respond to this node. If it does: the error of another
     /// member whose connection to it is rejected. Only for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -132,7 +132,7 @@ impl Target {
             }
             Some(directory) => LocalFileSystem::new_with_prefix(directory)
                 .map(|store| Arc::new(store.with_fsync(true)) as Arc<dyn ObjectStore>),
-            None => bucket(url),
+            None => bucket(url, REQUEST_TIMEOUT, retries()),
         };
         Ok(Target {
             store: opened.map_err(|error| failed(url.as_str(), &error))?,
@@ -335,7 +335,8 @@ fn failed(url: &str, error: &Error) -> BackupError {
     BackupError::Failed(format!("{url}: {error}"))
 }
 
-fn parse(url: &str) -> Result<Url, BackupError> {
+/// Parses the URL of a directory or a bucket.
+pub fn parse(url: &str) -> Result<Url, BackupError> {
     let wrong = |reason: &str| {
         let message = format!("{url}: {reason}; use file:///DIRECTORY or s3://BUCKET/PATH");
         BackupError::Usage(message)
@@ -355,7 +356,7 @@ pub fn check(url: &str) -> Result<(), String> {
 }
 
 /// Returns the directory of a `file` URL, and none for other URLs.
-fn directory(url: &Url) -> Option<std::path::PathBuf> {
+pub fn directory(url: &Url) -> Option<std::path::PathBuf> {
     (url.scheme() == "file")
         .then(|| url.to_file_path().ok())
         .flatten()
@@ -372,15 +373,19 @@ fn retries() -> RetryConfig {
 
 /// Opens a bucket. Credentials, region and endpoint come from the environment variables that other
 /// clients of S3 use.
-fn bucket(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
+pub fn bucket(
+    url: &Url,
+    timeout: Duration,
+    retries: RetryConfig,
+) -> Result<Arc<dyn ObjectStore>, Error> {
     // Select the cryptography for TLS. An error means that the program has already selected one.
     drop(rustls::crypto::ring::default_provider().install_default());
     let option = AmazonS3ConfigKey::Client;
-    let timeout = format!("{}s", REQUEST_TIMEOUT.as_secs());
+    let timeout = format!("{}s", timeout.as_secs());
     let mut builder = AmazonS3Builder::from_env()
         .with_url(url.as_str())
         .with_config(option(ClientConfigKey::Timeout), timeout)
-        .with_retry(retries());
+        .with_retry(retries);
     let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
         .iter()
         .find_map(|key| builder.get_config_value(key));

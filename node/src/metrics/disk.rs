@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use raft::StorageObserved;
+use raft::{Report, StorageObserved};
 use rustix::fs::statvfs;
 
 use super::text::{Family, Text};
@@ -12,6 +12,22 @@ use super::text::{Family, Text};
 const MISSING_CHUNKS: Family = Family::gauge(
     "duet_files_missing_chunks",
     "Parts of files that this node lacks.",
+);
+const WAITING_FILES: Family = Family::gauge(
+    "duet_files_waiting",
+    "Files that wait to move to a bucket or from one. Only the leader counts them.",
+);
+const UNDELETED_FILES: Family = Family::gauge(
+    "duet_files_undeleted",
+    "Files that wait to be deleted from a bucket. Only the leader counts them.",
+);
+const BUCKET_FAILING: Family = Family::gauge(
+    "duet_files_bucket_failing",
+    "1 while this node cannot use the bucket of files.",
+);
+const FILE_CACHE: Family = Family::gauge(
+    "duet_files_cache_bytes",
+    "Size of this node's copies of files that are in a bucket.",
 );
 const DISK: Family = Family::gauge(
     "duet_storage_disk_bytes",
@@ -49,9 +65,13 @@ const AREAS: [&str; 3] = ["log", "state", "snapshots"];
 /// Number of directory levels that are measured.
 const DEPTH_MAX: usize = 3;
 
-/// Writes the number of chunks that files need and this node lacks.
-pub fn render_missing_chunks(text: &mut Text, count: u64) {
-    text.one(&MISSING_CHUNKS, count);
+/// Writes the metrics about files.
+pub fn render_files(text: &mut Text, report: &Report) {
+    text.one(&MISSING_CHUNKS, report.missing_chunks);
+    text.one(&WAITING_FILES, report.waiting_files);
+    text.one(&UNDELETED_FILES, report.undeleted_files);
+    text.one(&BUCKET_FAILING, u64::from(report.bucket_failure.is_some()));
+    text.one(&FILE_CACHE, report.file_cache_bytes);
 }
 
 /// Writes the metrics about storage. Reads the disk. Omits values that the system does not provide.

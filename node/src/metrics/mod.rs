@@ -125,7 +125,7 @@ impl Sources {
     fn text(&self, schedules: &Schedules) -> Result<String, Error> {
         let raft = self.consensus.raft();
         let mut text = Text::default();
-        disk::render_missing_chunks(&mut text, self.report.borrow().missing_chunks);
+        disk::render_files(&mut text, &self.report.borrow());
         let about = consensus::About {
             ready: self.readiness.missing().is_none(),
             cluster_id: raft.cluster_id(),

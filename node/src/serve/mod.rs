@@ -201,6 +201,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
 /// Returns the settings of the services, and opens the directories that they use.
 fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
     let chunks = ChunkStore::open(&config.data_dir)
+        .and_then(|chunks| chunks.with_cache(config.files.cache_bytes))
         .map_err(|e| ServeError::new(format!("cannot open the directory of files: {e}")))?;
     let queries = dir.queries()?;
     let free_bytes = disk::for_queries(queries.clone(), config.disk_reserve_bytes);
@@ -211,6 +212,7 @@ fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
         files: FileSettings {
             max_bytes: config.files.max_bytes,
             sweep_interval: config.files.sweep_interval,
+            buckets: files::Buckets::new(crate::bucket::open),
             ..FileSettings::new(chunks)
         },
         has_scram: config.has_scram,

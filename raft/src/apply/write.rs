@@ -2,7 +2,7 @@
 
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, meta, rows};
-use storage::{Batch, Direction, KeyRange, Read, file_uses, search};
+use storage::{Batch, Direction, KeyRange, Read, file_copies, file_uses, search};
 use topics::changes::Recorder;
 use types::Feature;
 use types::command::{Change, Publish, Write};
@@ -140,6 +140,9 @@ fn apply_change(
     if Kind::of(&change.key) == Some(Kind::Search) {
         let entry = (&change.key[..], change.after.as_deref());
         search::follow(batch, at.version, entry, &mut context.posting_bytes)?;
+    }
+    if Kind::of(&change.key) == Some(Kind::File) {
+        file_copies::follow(batch, at.version, &change.key, change.after.is_none())?;
     }
     let after = change.after.as_ref();
     let after = after.map(|value| versioned(at.version, value));

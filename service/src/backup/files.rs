@@ -20,7 +20,8 @@ use wire::backup::PartContent;
 
 use super::stream::{Pace, pass_part};
 use crate::consensus::Consensus;
-use crate::files::{Chunk, FileService, NODE, chunks_of};
+use crate::files::{Chunk, FileService, chunks_of};
+use crate::limits::BUCKET_FILES_IN_FLIGHT;
 
 /// Returns the chunks of all files in the state. It reads one file's record at a time, because
 /// there can be millions.
@@ -72,12 +73,16 @@ pub(super) async fn send_files(
             return Ok(true);
         }
         let (is_known, mut part) = (known.contains(short_id(&part_id(&names))), Part::default());
-        for chunk in group {
-            let content = match is_known {
-                true => Bytes::new(),
-                false => content(files, chunk).await?,
-            };
-            consensus.stored(part.add(&chunk.name, &content))?;
+        let read = |chunk: Chunk| async move {
+            match is_known {
+                true => (chunk.name, Ok(Bytes::new())),
+                false => (chunk.name, content(files, chunk).await),
+            }
+        };
+        let contents = futures::stream::iter(group).map(read);
+        let mut contents = contents.buffered(BUCKET_FILES_IN_FLIGHT);
+        while let Some((name, content)) = contents.next().await {
+            consensus.stored(part.add(&name, &content?))?;
         }
         if !pass_part(body, pace, PartContent::File, part).await {
             return Ok(false);
@@ -85,9 +90,9 @@ pub(super) async fn send_files(
     }
 }
 
-async fn content(files: &FileService, Chunk { name, file, .. }: Chunk) -> Result<Bytes> {
-    files.chunk(NODE, name).await.map_err(|error| {
-        let (name, reason) = (hex(&name), error.message);
+async fn content(files: &FileService, chunk: Chunk) -> Result<Bytes> {
+    files.chunk_for_backup(chunk).await.map_err(|error| {
+        let (name, file, reason) = (hex(&chunk.name), chunk.file, error.message);
         let message = format!("cannot copy part {name} of file {file}: {reason}");
         Error::new(ErrorCode::InternalError, message)
     })

@@ -74,6 +74,7 @@ fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
         BulkAudit,
         UserSettings,
         LastDrop,
+        FileGarbage,
     ];
     assert_eq!(unnoticed(|_, _| None), alone);
 }

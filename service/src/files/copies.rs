@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::network::peers::{Lane, Peer, Peers};
-use storage::chunks::name_of;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 use types::file::ChunkName;
-use types::ids::NodeId;
+use types::ids::{LogIndex, NodeId};
 use types::{Error, ErrorCode, Result};
 
 use super::FileService;
-use super::repair::remove_failed;
+use super::repair::{Chunk, remove_failed};
+use super::threads::has_name;
 use super::wire::{DiscardRequest, Done, GetRequest, GetResponse, PutRequest};
 use crate::consensus::{disk_full, stopping};
 use crate::limits;
@@ -60,6 +60,7 @@ fn is_quorum(nodes: &BTreeSet<NodeId>, voter_sets: &[BTreeSet<NodeId>]) -> bool 
 impl FileService {
     /// Stores a user's chunk durably on this node and on a majority of the voters. Other voters may
     /// still receive it afterwards, as long as `late` has a permit.
+    /// [`FileService::put_chunk`] explains `reset_at`.
     ///
     /// # Errors
     /// `CLUSTER_UNAVAILABLE` if too few voters store it in time. `DISK_FULL` if this node's disk is
@@ -69,6 +70,7 @@ impl FileService {
         &self,
         user: &str,
         chunk: Bytes,
+        reset_at: LogIndex,
         voter_sets: &[BTreeSet<NodeId>],
         late: &Arc<Semaphore>,
     ) -> Result<()> {
@@ -78,17 +80,19 @@ impl FileService {
         }
         let own = raft.node_id();
         let mut tasks: JoinSet<Result<NodeId>> = JoinSet::new();
-        let (chunks, bytes) = (Arc::clone(&self.settings.chunks), chunk.clone());
+        let (files, bytes) = (self.clone(), chunk.clone());
+        let request = PutRequest { chunk, reset_at };
         let (threads, user) = (self.threads.clone(), user.to_owned());
         tasks.spawn(async move {
-            let put = threads.write(&user, move || chunks.put(&bytes)).await?;
-            put.map(|_| own).map_err(|error| not_stored(&error))
+            let put = move || files.put_chunk(&bytes, reset_at);
+            let put = threads.write(&user, put).await?;
+            put.map(|()| own).map_err(|error| not_stored(&error))
         });
         for (node, rpc) in raft.member_addresses() {
             if node != own && voter_sets.iter().any(|voters| voters.contains(&node)) {
-                let (peers, chunk) = (raft.peers().clone(), chunk.clone());
+                let (peers, request) = (raft.peers().clone(), request.clone());
                 tasks.spawn(async move {
-                    send(&peers, node, &rpc, &chunk).await;
+                    send(&peers, node, &rpc, &request).await;
                     Ok(node)
                 });
             }
@@ -117,12 +121,12 @@ impl FileService {
     }
 
     /// Returns the bytes of a chunk for a user, or for [`super::NODE`]. If this node does not have
-    /// it, or if it is damaged here, gets it from another node.
+    /// it, or if it is damaged here, gets it from the bucket or from another node.
     ///
     /// # Errors
-    /// `CLUSTER_UNAVAILABLE` if no node that responds has it.
-    pub async fn chunk(&self, user: &str, name: ChunkName) -> Result<Bytes> {
-        let chunks = Arc::clone(&self.settings.chunks);
+    /// `CLUSTER_UNAVAILABLE` if none of them responds and has it.
+    pub async fn chunk(&self, user: &str, chunk: Chunk) -> Result<Bytes> {
+        let (chunks, name) = (Arc::clone(&self.settings.chunks), chunk.name);
         let problem = match self.threads.read(user, move || chunks.get(&name)).await {
             Ok(Ok(Some(chunk))) => return Ok(chunk.into()),
             Ok(Ok(None)) => None,
@@ -135,20 +139,14 @@ impl FileService {
                 "cannot read a part of a file; using another node's copy"
             );
         }
-        match self.fetch(user, name).await? {
-            Fetched::Chunk { bytes, .. } => Ok(bytes),
-            Fetched::Nowhere | Fetched::Unreachable => Err(Error::new(
-                ErrorCode::ClusterUnavailable,
-                "no node that responds has this part of the file; try again later",
-            )),
-        }
+        Box::pin(self.cold_chunk(user, chunk)).await
     }
 
-    /// Gets a chunk from another node, and stores it on this one.
+    /// Gets a chunk from another node, and stores it on this one if `keeps` is set.
     ///
     /// # Errors
     /// `CLUSTER_UNAVAILABLE` if this node is stopping.
-    pub(super) async fn fetch(&self, user: &str, name: ChunkName) -> Result<Fetched> {
+    pub(super) async fn fetch(&self, user: &str, name: ChunkName, keeps: bool) -> Result<Fetched> {
         let raft = self.consensus.raft();
         let leader = raft.leadership().leader;
         let mut members: Vec<(NodeId, String)> = raft.member_addresses().into_iter().collect();
@@ -173,8 +171,9 @@ impl FileService {
                 }
             };
             if let Some(bytes) = chunk
-                && let Some(is_stored) = self.keep(user, name, bytes.clone()).await?
+                && has_name(bytes.clone(), name).await?
             {
+                let is_stored = keeps && self.keep(user, bytes.clone()).await;
                 return Ok(Fetched::Chunk { bytes, is_stored });
             }
         }
@@ -185,20 +184,15 @@ impl FileService {
     }
 
     /// Stores a chunk that another node has sent. Returns true if it is stored, and false if the
-    /// disk is full or fails. Returns `None` if the bytes do not match the hash in `name`.
-    async fn keep(&self, user: &str, name: ChunkName, chunk: Bytes) -> Result<Option<bool>> {
-        let bytes = chunk.clone();
-        let found = tokio::task::spawn_blocking(move || name_of(&bytes)).await;
-        if found.map_err(|_| stopping())? != name {
-            return Ok(None);
-        }
+    /// disk is full or fails.
+    async fn keep(&self, user: &str, chunk: Bytes) -> bool {
         if self.consensus.raft().disk().full {
-            return Ok(Some(false));
+            return false;
         }
         let chunks = Arc::clone(&self.settings.chunks);
         let put = self.threads.write(user, move || chunks.put(&chunk)).await;
         let problem = match put {
-            Ok(Ok(_)) => return Ok(Some(true)),
+            Ok(Ok(_)) => return true,
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
@@ -206,7 +200,7 @@ impl FileService {
             problem,
             "cannot store a part of a file that another node has sent"
         );
-        Ok(Some(false))
+        false
     }
 
     /// Removes the chunks of a user's upload that no log entry mentions, on all nodes that respond.
@@ -245,20 +239,17 @@ impl FileService {
         }
     }
 
-    fn peer(&self, node: NodeId, rpc: &str) -> Result<Peer, Status> {
+    pub(super) fn peer(&self, node: NodeId, rpc: &str) -> Result<Peer, Status> {
         self.consensus.raft().peers().peer(node, rpc, Lane::Files)
     }
 }
 
 /// Sends a chunk to another node, and retries until that node has stored it.
-async fn send(peers: &Peers, node: NodeId, rpc: &str, chunk: &Bytes) {
+async fn send(peers: &Peers, node: NodeId, rpc: &str, request: &PutRequest) {
     let mut pause = RETRY_PAUSE;
     loop {
-        let request = PutRequest {
-            chunk: chunk.clone(),
-        };
         let answer = match peers.peer(node, rpc, Lane::Files) {
-            Ok(peer) => peer.unary(PUT, request, SEND_TIMEOUT).await,
+            Ok(peer) => peer.unary(PUT, request.clone(), SEND_TIMEOUT).await,
             Err(status) => Err(status),
         };
         match answer {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, TryStreamExt};
 use storage::chunks::HEADER_BYTES;
-use types::file::{ChunkName, FileId, FileRecord};
+use types::file::{FileId, FileRecord};
 use types::ids::LogIndex;
 use types::limits::{FILE_CHUNK_BYTES, STATEMENT_INLINE_STEPS};
 use types::schema::User;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
 
-use super::FileService;
+use super::{Chunk, FileService};
 use crate::auth::tokens::FileAddress;
 use crate::call::Call;
 use crate::handler::{CallContext, OpensStream};
@@ -82,13 +82,14 @@ impl OpensStream for DownloadRequest {
 pub struct Download {
     service: FileService,
     user: Arc<User>,
+    id: FileId,
     record: FileRecord,
     index: LogIndex,
 }
 
 /// A part of a file.
 struct Part {
-    chunk: ChunkName,
+    chunk: Chunk,
     /// The bytes of the content in this chunk.
     range: Range<usize>,
 }
@@ -121,6 +122,7 @@ impl FileService {
         Ok(Download {
             service: self.clone(),
             user,
+            id,
             record: self.consensus.planned(found)?,
             index: view.index,
         })
@@ -145,7 +147,7 @@ impl Download {
     /// `CLUSTER_UNAVAILABLE` if no node that responds has the first chunk of the range. The stream
     /// ends with an error if one of the others is missing.
     pub async fn read(self, range: Range<u64>) -> Result<impl Stream<Item = Result<Bytes>>> {
-        let mut parts = parts(&self.record, range).into_iter();
+        let mut parts = parts(self.id, &self.record, range).into_iter();
         let (service, user) = (self.service, self.user);
         let first = match parts.next() {
             Some(part) => Some(service.part(&user.name, part).await?),
@@ -174,18 +176,18 @@ impl FileService {
 }
 
 /// Returns the parts of the chunks that contain a range of the content.
-fn parts(record: &FileRecord, range: Range<u64>) -> Vec<Part> {
+fn parts(id: FileId, record: &FileRecord, range: Range<u64>) -> Vec<Part> {
     let size = FILE_CHUNK_BYTES as u64;
     let starts = (0..).step_by(FILE_CHUNK_BYTES);
     let within = |at: u64, start: u64| {
         // At most the size of a chunk, so it fits.
         usize::try_from(at.clamp(start, start + size) - start).unwrap_or(FILE_CHUNK_BYTES)
     };
-    let part = |(chunk, start): (ChunkName, u64)| Part {
+    let part = |(chunk, start): (Chunk, u64)| Part {
         chunk,
         range: within(range.start, start)..within(range.end.min(record.size), start),
     };
-    let parts = record.chunk_names().zip(starts).map(part);
+    let parts = Chunk::all(id, record).zip(starts).map(part);
     parts.filter(|part| !part.range.is_empty()).collect()
 }
 
@@ -203,8 +205,9 @@ mod tests {
             ..FileRecord::default()
         };
         let covered = |range: Range<u64>| -> Vec<(u8, Range<usize>)> {
-            let parts = parts(&record, range).into_iter();
-            parts.map(|part| (part.chunk[0], part.range)).collect()
+            let (period, number) = (1, [1; 16]);
+            let parts = parts(FileId { period, number }, &record, range).into_iter();
+            parts.map(|part| (part.chunk.name[0], part.range)).collect()
         };
         let whole = 0..FILE_CHUNK_BYTES;
         assert_eq!(

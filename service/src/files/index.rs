@@ -23,6 +23,11 @@ impl Edit {
     /// Replaces a record, or removes it for `None`.
     pub fn set(&mut self, key: Vec<u8>, after: Option<Vec<u8>>, expected: Expectation) {
         self.expectations.push(expected);
+        self.change(key, after);
+    }
+
+    /// The same without an expectation.
+    pub fn change(&mut self, key: Vec<u8>, after: Option<Vec<u8>>) {
         self.changes.push(Change {
             key: key.into(),
             after: after.map(Into::into),

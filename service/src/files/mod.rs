@@ -9,7 +9,10 @@
 //! In the background each node fetches the chunks that it lacks, and removes those that no file
 //! needs (`repair.rs`). The leader removes files that no row or message refers to (`sweep.rs`),
 //! with the help of an index (`index.rs`). docs/adr/0015 and 0077 have the reasons.
+//!
+//! With the setting `files_to`, files then move to a bucket, and nodes only cache them (`bucket`).
 
+pub(crate) mod bucket;
 mod copies;
 mod download;
 pub(crate) mod index;
@@ -28,7 +31,7 @@ use std::time::Duration;
 
 use raft::Report;
 use sql::Catalog;
-use storage::chunks::{ChunkStore, Hold};
+use storage::chunks::ChunkStore;
 use tokio::sync::watch;
 use types::ids::LogIndex;
 use types::limits;
@@ -37,6 +40,8 @@ use self::threads::FileThreads;
 use crate::consensus::Consensus;
 use crate::sql::{Planning, StatementThreads};
 
+pub(crate) use self::bucket::place_in;
+pub use self::bucket::{BUCKET_TIMEOUT, Bucket, Buckets, Hold};
 pub use self::download::{DOWNLOAD, Download, DownloadQuery, DownloadRequest};
 pub use self::repair::{Chunk, chunks_of, chunks_of_tables};
 pub use self::server::{FileServer, service};
@@ -51,13 +56,15 @@ pub use self::wire::uploaded;
 pub struct FileSettings {
     /// The chunks on this node's disk.
     pub chunks: Arc<ChunkStore>,
+    /// The access to the locations of `files_to`.
+    pub buckets: Buckets,
     /// Largest file, in bytes.
     pub max_bytes: u64,
     /// Interval at which the leader looks for files that no row or message refers to.
     pub sweep_interval: Duration,
     /// Receives the index of the last entry at which this node had all files of its state.
     pub complete_at: watch::Sender<LogIndex>,
-    /// Receives the number of chunks that files need and this node lacks.
+    /// Receives the facts about files for operators.
     pub report: watch::Sender<Report>,
 }
 
@@ -66,6 +73,7 @@ impl FileSettings {
     pub fn new(chunks: ChunkStore) -> FileSettings {
         FileSettings {
             chunks: Arc::new(chunks),
+            buckets: Buckets::new(|_| Err(std::io::ErrorKind::Unsupported.into())),
             max_bytes: limits::FILE_MAX_BYTES,
             sweep_interval: Duration::from_millis(limits::FILE_SWEEP_INTERVAL_MS),
             complete_at: watch::Sender::new(0),
@@ -84,6 +92,7 @@ pub struct FileService {
     threads: FileThreads,
     statements: Arc<StatementThreads>,
     submitted: Arc<upload::RecentBytes>,
+    shared: Arc<bucket::Shared>,
 }
 
 impl FileService {
@@ -104,12 +113,8 @@ impl FileService {
             threads: FileThreads::default(),
             statements,
             submitted: Arc::default(),
+            shared: Arc::default(),
         }
-    }
-
-    /// Keeps all chunks on this node's disk until the returned value is dropped.
-    pub fn hold_chunks(&self) -> Hold {
-        self.settings.chunks.hold()
     }
 
     /// Returns the size of the largest file that can be uploaded, in bytes.

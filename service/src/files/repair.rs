@@ -3,6 +3,7 @@
 //! The node fetches chunks that it lacks: it may have been stopped during an upload, be new, or
 //! have a damaged disk. It removes chunks that no file needs: their upload broke off, their
 //! statement failed, or the leader has removed their file.
+//! It does not fetch the chunks of files in a bucket, and moves those that it has to its cache.
 //!
 //! Most rounds compare only recent files and chunks. A round compares all of them after a start, a
 //! snapshot or the removal of a file, when the leader asks, and once in each interval of the sweep.
@@ -15,13 +16,14 @@ use futures::FutureExt;
 use prost::Message;
 use storage::chunks::{ChunkStore, HEADER_BYTES};
 use storage::keys::{Kind, catalog as keys};
-use storage::{Direction, KeyRange, Read};
+use storage::{Direction, KeyRange, Read, file_copies};
 use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
 use types::ids::{NodeId, TableId, Version};
 use types::limits::FILE_CHUNK_BYTES;
 use types::{Feature, Result};
 
 use super::FileService;
+use super::bucket::steps::{Motion, may_release};
 use super::copies::Fetched;
 use super::threads::NODE;
 use crate::consensus::stopping;
@@ -36,6 +38,8 @@ struct Comparison {
     unneeded: Vec<ChunkName>,
     /// Recent chunks that are needed, and whose period has ended.
     to_settle: Vec<ChunkName>,
+    /// Chunks on the disk whose files are in the bucket.
+    to_release: Vec<(ChunkName, FileId)>,
     /// The first period that can still get new files.
     first_open: UploadPeriod,
 }
@@ -47,6 +51,8 @@ struct Known {
     complete_before: UploadPeriod,
     /// True if all chunks were compared, and there has been no reason to do so again.
     is_current: bool,
+    /// The files that could move after the state of that round.
+    motion: Motion,
 }
 
 impl FileService {
@@ -108,6 +114,11 @@ impl FileService {
     async fn repair(&self, is_whole: bool, known: &mut Known) -> Result<Duration> {
         let began = Instant::now();
         let view = self.consensus.local_view();
+        let state = Arc::clone(&view.state);
+        let motion = self.blocking(move || Motion::of(&*state)).await?;
+        if let Some(period) = known.motion.returned_from(motion) {
+            known.complete_before = known.complete_before.min(period);
+        }
         let chunks = Arc::clone(&self.settings.chunks);
         // Until all members are upgraded, this node may return to a release with one directory.
         let settles = self.consensus.raft().supports(Feature::FileUses);
@@ -115,6 +126,7 @@ impl FileService {
         let from = (settles && !is_whole).then_some(known.complete_before);
         let compare = move || {
             let mut found = compare(&*view.state, &chunks, from)?;
+            prune_cache(&*view.state, &chunks)?;
             let search = began.elapsed();
             found.unneeded.retain(|name| {
                 !chunks.remove(name).unwrap_or_else(|error| {
@@ -128,7 +140,7 @@ impl FileService {
             Ok((found, search))
         };
         let compared = tokio::task::spawn_blocking(compare).await;
-        let (found, search) = match compared.map_err(|_| stopping())? {
+        let (mut found, search) = match compared.map_err(|_| stopping())? {
             Ok(compared) => compared,
             Err(Unreadable::State(error)) => self.consensus.stored(Err(error))?,
             Err(Unreadable::Chunks(error)) => {
@@ -136,7 +148,11 @@ impl FileService {
                 return Ok(began.elapsed());
             }
         };
-        known.is_current |= is_whole && found.unneeded.is_empty();
+        // Only a whole comparison finds the settled chunks of files that have moved.
+        let moved_from = std::mem::replace(&mut known.motion, motion).moved_from(motion);
+        known.is_current &= moved_from.is_none_or(|period| period >= found.first_open);
+        let released = self.release(std::mem::take(&mut found.to_release)).await;
+        known.is_current |= is_whole && found.unneeded.is_empty() && released.is_ok();
         let periods = found.missing.iter().map(|(_, period)| *period);
         known.complete_before = periods.fold(found.first_open, UploadPeriod::min);
         if self.fetch_missing(&found, settles, known).await? {
@@ -161,7 +177,7 @@ impl FileService {
                 return Ok(false);
             }
             let began = tokio::time::Instant::now();
-            match self.fetch(NODE, name).await? {
+            match self.fetch(NODE, name, true).await? {
                 Fetched::Chunk { bytes, is_stored } => {
                     is_complete &= is_stored;
                     report.send_modify(|report| report.missing_chunks -= u64::from(is_stored));
@@ -196,6 +212,18 @@ fn settle(chunks: &ChunkStore, names: &[ChunkName]) {
     if let Err(error) = names.iter().try_for_each(|name| chunks.settle(name)) {
         tracing::warn!(%error, "cannot move a part of a file to its directory");
     }
+}
+
+/// Removes the cached chunks of files that were removed or have come home.
+fn prune_cache(state: &dyn Read, chunks: &ChunkStore) -> storage::Result<()> {
+    for (name, file) in chunks.cache().chunks() {
+        if file_copies::complete(state, file)?.is_none()
+            && let Err(error) = chunks.cache().remove(&name)
+        {
+            tracing::warn!(%error, "cannot remove a part of a file from the cache");
+        }
+    }
+    Ok(())
 }
 
 enum Unreadable {
@@ -242,6 +270,28 @@ pub struct Chunk {
     pub file: FileId,
     /// Its size, with the header.
     pub bytes: usize,
+    /// Its position in the file, from 0.
+    pub number: u32,
+}
+
+impl Chunk {
+    /// Returns the chunks of a file, in order.
+    pub(super) fn all(file: FileId, record: &FileRecord) -> impl Iterator<Item = Chunk> {
+        let size = usize::try_from(record.size).unwrap_or(usize::MAX);
+        record
+            .chunk_names()
+            .zip(0_u32..)
+            .map(move |(name, number)| {
+                let left = size.saturating_sub(number as usize * FILE_CHUNK_BYTES);
+                let bytes = HEADER_BYTES + left.min(FILE_CHUNK_BYTES);
+                Chunk {
+                    name,
+                    file,
+                    bytes,
+                    number,
+                }
+            })
+    }
 }
 
 /// Returns the chunks of the file with this key, or none if it is not in the state.
@@ -251,13 +301,7 @@ pub fn chunks_of(state: &dyn Read, key: &[u8]) -> storage::Result<Vec<Chunk>> {
     };
     let file = file_of(key)?;
     let (_, record) = record(key, &stored)?;
-    let size = usize::try_from(record.size).unwrap_or(usize::MAX);
-    let chunk = |(number, name): (usize, ChunkName)| {
-        let left = size.saturating_sub(number * FILE_CHUNK_BYTES);
-        let bytes = HEADER_BYTES + left.min(FILE_CHUNK_BYTES);
-        Chunk { name, file, bytes }
-    };
-    Ok(record.chunk_names().enumerate().map(chunk).collect())
+    Ok(Chunk::all(file, &record).collect())
 }
 
 pub(super) fn file_of(key: &[u8]) -> storage::Result<FileId> {
@@ -292,6 +336,10 @@ fn compare(
                     (Some(needed[at].1), true)
                 }
                 Err(_) => match chunks.file_of(&name)? {
+                    Some(file) if may_release(state, file)? => {
+                        found.to_release.push((name, file));
+                        continue;
+                    }
                     Some(file) => {
                         let own = chunks_of(state, &keys::file(file))?;
                         (Some(file.period), own.iter().any(|of| of.name == name))
@@ -315,7 +363,8 @@ fn compare(
     Ok(found)
 }
 
-/// Returns the chunks of the files from a period on, in ascending order, with their periods.
+/// Returns the chunks of the files from a period on, in ascending order, with their periods. Leaves
+/// out the files in a bucket.
 fn needed_from(
     state: &dyn Read,
     period: UploadPeriod,
@@ -327,8 +376,10 @@ fn needed_from(
     };
     for pair in state.scan(&files, Direction::Forward) {
         let (key, stored) = pair?;
-        let (period, (_, record)) = (file_of(&key)?.period, record(&key, &stored)?);
-        needed.extend(record.chunk_names().map(|name| (name, period)));
+        let (file, (_, record)) = (file_of(&key)?, record(&key, &stored)?);
+        if file_copies::complete(state, file)?.is_none() {
+            needed.extend(record.chunk_names().map(|name| (name, file.period)));
+        }
     }
     needed.sort_unstable();
     Ok(needed)
@@ -366,6 +417,7 @@ mod tests {
     use storage::chunks::header;
     use storage::memory::MemoryEngine;
     use storage::{Durability, Engine, Op};
+    use types::files_to::{FilesTo, HOME, Place};
 
     use super::*;
 
@@ -427,8 +479,8 @@ mod tests {
             let expected = Comparison {
                 missing: vec![(missing, 1)],
                 unneeded,
-                to_settle: Vec::new(),
                 first_open: 2,
+                ..Comparison::default()
             };
             assert_eq!(compared(from), expected);
         }
@@ -438,5 +490,20 @@ mod tests {
             remove_failed(&*engine.snapshot(), &chunks, &name).unwrap();
         }
         assert!(chunks.has(&known).unwrap() && !chunks.has(&pending).unwrap());
+
+        // A file in a bucket lacks nothing, and keeps its chunks only while it is coming home.
+        put(&engine, keys::file_copy(file(1, 1)), &[1; 12]);
+        for (current, to_release) in [(1, vec![(known, file(1, 1))]), (HOME, Vec::new())] {
+            let places = vec![Place::default()];
+            let setting = FilesTo { places, current }.encode_to_vec();
+            put(&engine, storage::keys::meta::files_to(), &setting);
+            let expected = Comparison {
+                unneeded: vec![old],
+                to_release,
+                first_open: 2,
+                ..Comparison::default()
+            };
+            assert_eq!(compared(None), expected);
+        }
     }
 }

@@ -12,7 +12,10 @@ use types::limits::RPC_MESSAGE_MAX_BYTES;
 
 use super::FileService;
 use super::repair::remove_failed;
-use super::wire::{DiscardRequest, Done, GetRequest, GetResponse, PutRequest};
+use super::wire::{
+    DiscardRequest, Done, GetRequest, GetResponse, HeldResponse, ProbeRequest, ProbeResponse,
+    PutRequest,
+};
 use crate::forward::Forwarded;
 use crate::limits;
 
@@ -83,13 +86,13 @@ impl Endpoint {
 impl Files for Endpoint {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<Done>, Status> {
         let (dispatcher, _) = self.forwarded.get()?;
-        let is_full = dispatcher.files().consensus.raft().disk().full;
-        self.run(request, move |chunks, PutRequest { chunk }| {
-            if is_full {
+        let files = dispatcher.files().clone();
+        self.run(request, move |_, PutRequest { chunk, reset_at }| {
+            if files.consensus.raft().disk().full {
                 return Err(Status::resource_exhausted("the disk is nearly full"));
             }
-            match chunks.put(&chunk) {
-                Ok(_) => Ok(Done {}),
+            match files.put_chunk(&chunk, reset_at) {
+                Ok(()) => Ok(Done {}),
                 Err(error) => {
                     tracing::warn!(%error, "cannot store a part of a file for another node");
                     Err(failed(error))
@@ -111,6 +114,26 @@ impl Files for Endpoint {
             Ok(GetResponse { chunk })
         })
         .await
+    }
+
+    async fn probe(
+        &self,
+        request: Request<ProbeRequest>,
+    ) -> Result<Response<ProbeResponse>, Status> {
+        self.authenticator.check_member(request.metadata())?;
+        let (dispatcher, runtime) = self.forwarded.get()?;
+        let (files, probe) = (dispatcher.files().clone(), request.into_inner());
+        let own = files.consensus.raft().node_id();
+        let probed = runtime.spawn(async move { files.settings.buckets.probe(own, &probe).await });
+        let failure = probed.await.map_err(failed)?.err().map(|of| of.message);
+        Ok(Response::new(ProbeResponse { failure }))
+    }
+
+    async fn held(&self, request: Request<Done>) -> Result<Response<HeldResponse>, Status> {
+        self.authenticator.check_member(request.metadata())?;
+        let (dispatcher, _) = self.forwarded.get()?;
+        let since = dispatcher.files().shared.oldest_backup();
+        Ok(Response::new(HeldResponse { since }))
     }
 
     async fn discard(&self, request: Request<DiscardRequest>) -> Result<Response<Done>, Status> {

@@ -99,7 +99,7 @@ impl FileService {
     }
 
     /// Returns the current state, if this node still leads in that term.
-    async fn state_in(&self, term: Term) -> Result<Arc<dyn Snapshot>, CallFailure> {
+    pub(super) async fn state_in(&self, term: Term) -> Result<Arc<dyn Snapshot>, CallFailure> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         match self.consensus.planning_view(deadline).await? {
             (view, now) if now == term => Ok(view.state),
@@ -107,21 +107,18 @@ impl FileService {
         }
     }
 
-    async fn change(&self, term: Term, envelope: Envelope) -> Result<(), CallFailure> {
+    pub(super) async fn change(&self, term: Term, envelope: Envelope) -> Result<(), CallFailure> {
         let envelope = Envelope { term, ..envelope };
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         if let Outcome::Rejected(rejection) = outcome {
-            tracing::debug!(
-                ?rejection,
-                "files have changed since the search for unused ones"
-            );
+            tracing::debug!(?rejection, "files have changed since the step was planned");
         }
         Ok(())
     }
 
     /// Reads the state on a thread that may block.
-    async fn blocking<T: Send + 'static>(
+    pub(super) async fn blocking<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> storage::Result<T> + Send + 'static,
     ) -> types::Result<T> {

@@ -6,7 +6,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use storage::chunks::name_of;
 use tokio::time::Instant;
+use types::file::ChunkName;
 use types::{Error, ErrorCode, Result};
 
 use crate::consensus::stopping;
@@ -57,6 +60,12 @@ impl FileThreads {
     ) -> Result<T> {
         run(&self.writes, user, Instant::now() + TIMEOUT, work).await
     }
+}
+
+/// Returns true if the hash of a chunk is `name`.
+pub(super) async fn has_name(chunk: Bytes, name: ChunkName) -> Result<bool> {
+    let found = tokio::task::spawn_blocking(move || name_of(&chunk)).await;
+    Ok(found.map_err(|_| stopping())? == name)
 }
 
 async fn run<T: Send + 'static>(

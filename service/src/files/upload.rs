@@ -220,7 +220,7 @@ impl Upload {
             let name = tokio::task::spawn_blocking(move || name_of(&bytes)).await;
             let name = name.map_err(|_| stopping())?;
             started.lock().push(name);
-            service.store(&user, chunk, &voter_sets, &late).await?;
+            service.store(&user, chunk, 0, &voter_sets, &late).await?;
             Ok(name)
         });
         Ok(before)

@@ -17,6 +17,9 @@ pub struct PutRequest {
     /// The bytes of the chunk.
     #[prost(bytes = "bytes", tag = "1")]
     pub chunk: Bytes,
+    /// If the chunk comes home from a bucket, the log index of the reset of `files_to`, or else 0.
+    #[prost(uint64, tag = "2")]
+    pub reset_at: u64,
 }
 
 /// Asks for a chunk.
@@ -43,7 +46,34 @@ pub struct DiscardRequest {
     pub names: Vec<Bytes>,
 }
 
-/// The response to requests without a result.
+/// Asks a node to write, read and delete in a place.
+#[derive(Clone, PartialEq, Message)]
+pub struct ProbeRequest {
+    /// The place.
+    #[prost(message, required, tag = "1")]
+    pub place: types::files_to::Place,
+    /// An object that the leader has written there.
+    #[prost(string, tag = "2")]
+    pub object: String,
+}
+
+/// The response to [`ProbeRequest`].
+#[derive(Clone, PartialEq, Message)]
+pub struct ProbeResponse {
+    /// The error, if the node cannot use the place.
+    #[prost(string, optional, tag = "1")]
+    pub failure: Option<String>,
+}
+
+/// Tells the leader which objects a node's backups need.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct HeldResponse {
+    /// The log index at which its oldest running backup began, if there is one.
+    #[prost(uint64, optional, tag = "1")]
+    pub since: Option<u64>,
+}
+
+/// A request or a response without fields.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Done {}
 

@@ -63,6 +63,7 @@ groups! {
         Policies: ChangePolicy;
         Triggers: CreateFunction, DropFunction, CreateTrigger, DropTrigger;
         Settings: ChangeAllowList, SetSessionDefault, SetUserMaxBytes, SetUserLogBytes;
+        Files: SetFilesTo;
         Topics: CreateTopic, DropTopic, SetRetention, SetMessageLimit;
         Sources: AddSource, DropSource;
         Schedules: ChangeSchedule;
@@ -80,7 +81,7 @@ groups! {
         Groups: RemoveIdleGroups;
         DeadLetters: TendGroups;
         ChangeLogs: Follow, TendLogs;
-        Files: BeginUploadPeriod, IndexFiles, SweepFiles;
+        Files: BeginUploadPeriod, IndexFiles, SweepFiles, WalkFiles, MoveFiles, DeleteObjects;
     }
     without_records {
         Select, AdvisoryLocks, Explain, ExplainWrite, ShowNamespaces, ShowTables, Describe, Use,

@@ -68,6 +68,9 @@ pub enum Step {
     BeginUploadPeriod,
     IndexFiles,
     SweepFiles,
+    WalkFiles,
+    MoveFiles,
+    DeleteObjects,
 }
 
 impl Step {
@@ -89,6 +92,9 @@ impl Step {
             "begin_upload_period" => Step::BeginUploadPeriod,
             "index_files" => Step::IndexFiles,
             "sweep_files" => Step::SweepFiles,
+            "walk_files" => Step::WalkFiles,
+            "move_files" => Step::MoveFiles,
+            "delete_objects" => Step::DeleteObjects,
             other => panic!("there is no step {other}"),
         }
     }

@@ -9,6 +9,7 @@ use types::ids::JobId;
 
 use super::database::Database;
 use super::script::Step;
+use crate::files::bucket;
 use crate::limits::GROUPS_REMOVED_MAX;
 
 impl Step {
@@ -67,6 +68,9 @@ impl Step {
             }
             Step::IndexFiles => crate::files::index::next_step(catalog, &*state)?,
             Step::SweepFiles => crate::files::first_sweep(catalog, &state)?,
+            Step::WalkFiles => bucket::steps::walk(&*state)?,
+            Step::MoveFiles => bucket::tests::finish(&*state),
+            Step::DeleteObjects => bucket::tests::forget(&*state),
         })
     }
 }

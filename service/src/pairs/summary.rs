@@ -71,6 +71,12 @@ fn is_setting(key: &[u8]) -> bool {
 fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>, Vec<u8>)> {
     use Kind::*;
     let value = match kind {
+        // The ids of places are random.
+        Meta if key == meta::files_to() => {
+            let setting = types::files_to::FilesTo::from_bytes(&stored[Version::LEN..]).unwrap();
+            let urls: Vec<_> = setting.places.iter().map(|place| &place.url).collect();
+            format!("{} of {urls:?}", setting.current).into_bytes()
+        }
         Meta if !is_setting(&key) => return None,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
@@ -90,7 +96,8 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         // The checker and the consumers cover these.
         Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | Redriven | Cursor
         | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
-        | IdempotencyAge | Staged | BulkAudit | UserBytes | Delivery | FileUse | Child => {
+        | IdempotencyAge | Staged | BulkAudit | UserBytes | Delivery | FileUse | FileMove
+        | FileCopy | FileGarbage | Child => {
             return None;
         }
     };

@@ -19,6 +19,7 @@ use super::planning::StatementSession;
 use super::trees::Trees;
 use super::values::render;
 use super::{SqlService, catch_panic};
+use crate::files::place_in;
 use crate::limits::RESULT_VALUES_MAX_BYTES;
 use crate::memory::RequestMemory;
 
@@ -98,16 +99,19 @@ impl SqlService {
         };
         // There is no result if the statement exceeded its steps, so start it again on its own
         // thread.
-        if steps_min < STATEMENT_INLINE_STEPS
+        let evaluated = if steps_min < STATEMENT_INLINE_STEPS
             && let Some(Some(evaluated)) = sql::work::briefly(STATEMENT_INLINE_STEPS, here)
         {
-            let evaluated = self.checked(evaluated)?;
-            return evaluation.hold(&evaluated).map(|()| evaluated);
+            self.checked(evaluated)?
+        } else {
+            evaluation.session.sequences.restart();
+            let user = &evaluation.session.user.name;
+            let work = Box::pin(evaluation.detached());
+            self.checked(self.threads.run(user, deadline, work).await?)?
+        };
+        if let Some(place) = place_in(&evaluated.plan.commands) {
+            Box::pin(self.buckets.prepare(&self.consensus, &place)).await?;
         }
-        evaluation.session.sequences.restart();
-        let user = &evaluation.session.user.name;
-        let work = Box::pin(evaluation.detached());
-        let evaluated = self.checked(self.threads.run(user, deadline, work).await?)?;
         evaluation.hold(&evaluated).map(|()| evaluated)
     }
 

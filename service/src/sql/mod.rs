@@ -66,6 +66,7 @@ use self::write::contention::Contention;
 use super::access::Accounts;
 use super::call::Caller;
 use super::consensus::{Consensus, View};
+use super::files::Buckets;
 use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
@@ -99,6 +100,7 @@ pub struct SqlService {
     responses: Responses,
     topics: TopicService,
     jobs: JobService,
+    buckets: Buckets,
     contention: Contention,
     threads: Arc<StatementThreads>,
     /// Threads for results that are sent while the query runs.
@@ -119,7 +121,7 @@ impl SqlService {
         accounts: Accounts,
         catalog: Catalog,
         planning: Planning,
-        (topics, jobs): (TopicService, JobService),
+        (topics, jobs, buckets): (TopicService, JobService, Buckets),
         spills: Spills,
         metrics: Arc<Metrics>,
     ) -> SqlService {
@@ -146,6 +148,7 @@ impl SqlService {
             stored_answers: stored_answers::StoredAnswers::default(),
             topics,
             jobs,
+            buckets,
             contention: Contention::default(),
             streams: threads.for_streams(),
             threads: Arc::new(threads),

@@ -77,7 +77,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         Meta | Node | NodeNonce | ChangeLog | Change | LastChange | Message | Tail | DeadLetter
         | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue
         | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Idempotency
-        | IdempotencyAge | Staged | Delivery | FileUse | Child | Posting => {
+        | IdempotencyAge | Staged | Delivery | FileUse | FileMove | FileCopy | FileGarbage
+        | Child | Posting => {
             return None;
         }
     })

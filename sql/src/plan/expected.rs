@@ -61,7 +61,8 @@ impl Rule {
             // Only apply writes these, mostly without a version. Commands read them again.
             Meta | Change | LastChange | Message | Tail | DeadLetter | Redriven | Cursor
             | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
-            | IdempotencyAge | Staged | Delivery | FileUse | Child => Rule::Nothing,
+            | IdempotencyAge | Staged | Delivery | FileUse | FileMove | FileCopy | FileGarbage
+            | Child => Rule::Nothing,
         }
     }
 }

@@ -18,6 +18,7 @@ mod do_block;
 mod draft;
 mod expected;
 mod explain;
+mod files_to;
 mod jobs;
 mod mentions;
 mod messages;
@@ -238,6 +239,7 @@ impl Planner {
             Statement::ResetGroup(reset) => groups::reset(context, reset),
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
             Statement::SetSessionDefault(default) => session_defaults::set(context, *default),
+            Statement::SetFilesTo(url) => files_to::set(context, url.as_deref()),
             Statement::SetUserLogBytes(max) => accounts::user_bytes::set_log_limit(context, *max),
             Statement::SetUserMaxBytes(bytes) => accounts::user_bytes::set_default(context, *bytes),
             Statement::DropGroup(drop) => groups::drop(context, drop),

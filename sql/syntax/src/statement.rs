@@ -249,6 +249,8 @@ pub enum Statement {
     SetUserMaxBytes(Option<u64>),
     /// ALTER SYSTEM SET user_log_bytes_per_hour, or RESET for `None`.
     SetUserLogBytes(Option<u64>),
+    /// ALTER SYSTEM SET files_to, or RESET for `None`.
+    SetFilesTo(Option<String>),
     /// BEGIN.
     Begin(TransactionModes),
     /// COMMIT.

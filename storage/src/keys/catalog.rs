@@ -273,7 +273,17 @@ pub fn split_file_use(key: &[u8]) -> Result<(FileId, &[u8]), MalformedKey> {
     split_of_file(Kind::FileUse, key)
 }
 
-fn of_file(kind: Kind, id: FileId, rest: &[u8]) -> Vec<u8> {
+/// The key of the move for which a file waits.
+pub fn file_move(id: FileId) -> Vec<u8> {
+    of_file(Kind::FileMove, id, &[])
+}
+
+/// The key of a file's complete copy in a bucket.
+pub fn file_copy(id: FileId) -> Vec<u8> {
+    of_file(Kind::FileCopy, id, &[])
+}
+
+pub(crate) fn of_file(kind: Kind, id: FileId, rest: &[u8]) -> Vec<u8> {
     [
         &kind.prefix()[..],
         &id.period.to_be_bytes(),
@@ -283,7 +293,7 @@ fn of_file(kind: Kind, id: FileId, rest: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-fn split_of_file(kind: Kind, key: &[u8]) -> Result<(FileId, &[u8]), MalformedKey> {
+pub(crate) fn split_of_file(kind: Kind, key: &[u8]) -> Result<(FileId, &[u8]), MalformedKey> {
     let mut rest = key.strip_prefix(&kind.prefix()[..]).ok_or(MalformedKey)?;
     let id = FileId {
         period: take_u32(&mut rest)?,

@@ -62,6 +62,17 @@ pub fn indexed_files() -> Vec<u8> {
     named("indexed_files")
 }
 
+/// The key of `files_to`. Its value is a version, followed by a [`types::files_to::FilesTo`].
+pub fn files_to() -> Vec<u8> {
+    named("files_to")
+}
+
+/// The key of the position of the [walk](crate::file_copies::walk) over all files. Its value is a
+/// version, the version of the [`files_to`] that began the walk, and that position.
+pub fn walked_files() -> Vec<u8> {
+    named("walked_files")
+}
+
 /// The key of the version of the time zone database that the cluster uses. Its value is a version,
 /// followed by a name such as `2026f`. It is absent while the cluster uses 2025b.
 pub fn time_zones() -> Vec<u8> {

@@ -65,6 +65,9 @@
 //! | Search | 59 | as for Index | version, see [`crate::search`] |
 //! | Posting | 60 | as for Index, with a lexeme and the byte 0 before the primary key | version |
 //! | Pending | 61 | as for Index | version, see [`crate::search`] |
+//! | FileMove | 62 | as for File | version, place (u32), see [`crate::file_copies`] |
+//! | FileCopy | 63 | as for File | version, place (u32), attempt (u64) |
+//! | FileGarbage | 64 | as for File, place (u32), attempt (u64) | version, chunks (u32) |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -221,6 +224,12 @@ pub enum Kind {
     Posting = 60,
     /// The rows whose postings are out of date.
     Pending = 61,
+    /// The files that wait to move to a bucket, or from one.
+    FileMove = 62,
+    /// The files that are in a bucket.
+    FileCopy = 63,
+    /// The copies of files that are to be deleted from a bucket.
+    FileGarbage = 64,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -237,7 +246,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 59] = [
+    pub const ALL: [Kind; 62] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -297,6 +306,9 @@ impl Kind {
         Kind::Search,
         Kind::Posting,
         Kind::Pending,
+        Kind::FileMove,
+        Kind::FileCopy,
+        Kind::FileGarbage,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.

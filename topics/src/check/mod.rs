@@ -65,7 +65,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
         | Grant | Type | Row | Index | UniqueIndex | Search | Posting | Pending | RowTime
         | Schedule | Cron | CronTime | Idempotency | IdempotencyAge | Staged | BulkAudit
-        | UserSettings | UserBytes | ByteLimit | LastDrop | FileUse => {
+        | UserSettings | UserBytes | ByteLimit | LastDrop | FileUse | FileMove | FileCopy
+        | FileGarbage => {
             return None;
         }
     })

@@ -209,4 +209,6 @@ features! {
     WakeUps = 13,
     /// Indexes of texts and vectors that have entries, and `CatchUp`.
     SearchIndexes = 13,
+    /// The setting `files_to`, and the records of files in buckets.
+    FilesTo = 13,
 }

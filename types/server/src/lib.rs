@@ -15,6 +15,7 @@ pub mod error;
 mod error_code;
 mod feature;
 pub mod file;
+pub mod files_to;
 pub mod grant;
 pub mod histogram;
 pub mod history;

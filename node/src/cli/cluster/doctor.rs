@@ -25,6 +25,7 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
         diagnosis(client, &status)
     );
     notes.extend(diagnosed);
+    notes.extend(status.members.iter().flat_map(waiting_files));
     let mut found = findings(&status, &running);
     // Without a leader no node is ready, and waiting does not help.
     if service::quorum::of_report(&status).leader_id.is_some() {
@@ -43,6 +44,15 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
         writeln!(out, "- {}\n  {todo}", escaped(what))?;
     }
     Err(CliError::Unhealthy(found.len()))
+}
+
+fn waiting_files(member: &Member) -> impl Iterator<Item = String> {
+    let counts = [
+        (member.waiting_files, "move to or from"),
+        (member.undeleted_files, "be deleted from"),
+    ];
+    let counts = counts.into_iter();
+    counts.filter_map(|(count, what)| Some(format!("{} files wait to {what} the bucket", count?)))
 }
 
 /// Returns true if the status has the fields that only administrators get.

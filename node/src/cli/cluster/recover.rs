@@ -69,6 +69,15 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
     if !args.skip_entry.is_empty() {
         review(&node, args.accept_violations).await?;
     }
+    let (_, files_to) = storage::file_copies::setting(&*node.state()).map_err(failed)?;
+    if !files_to.places.is_empty() {
+        let place = files_to.place(files_to.current);
+        eprintln!(
+            "- On this node, files_to is {}. If the cluster has changed it since, all files that \
+             have moved are lost, even old ones. In that case, restore a backup instead.",
+            place.map_or("not set", |place| place.url.as_str())
+        );
+    }
     confirm("Start a new cluster from this node?", yes)?;
 
     // Change the identity first. If the command is interrupted after that, the members of the old

@@ -110,6 +110,7 @@ pub fn rich_database() -> Database {
     ));
     database.search_indexes();
     database.steps_and_cancels();
+    crate::files::bucket::tests::add_records(&mut database);
     database.records_without_statements();
     database
 }

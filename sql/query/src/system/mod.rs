@@ -9,6 +9,7 @@ pub mod audit;
 mod by_names;
 pub mod cancel;
 mod constraints;
+mod file_locations;
 mod grants;
 mod groups;
 pub mod queues;
@@ -45,6 +46,7 @@ use activity::{ACTIVITY, activity};
 pub use activity::{ActivityRow, ActivityScope};
 use audit::{AUDIT_LOG, AuditLog};
 use constraints::{CONSTRAINTS, constraints};
+use file_locations::{FILE_LOCATIONS, file_locations};
 use grants::{GRANTS, grants};
 pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, ConsumerGroups};
@@ -237,7 +239,7 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 27] = [
+const SYSTEM_TABLES: [(&str, Columns); 28] = [
     ("activity", ACTIVITY),
     ("allowed_statements", statements::ALLOWED),
     ("audit_log", AUDIT_LOG),
@@ -246,6 +248,7 @@ const SYSTEM_TABLES: [(&str, Columns); 27] = [
     ("constraints", CONSTRAINTS),
     ("consumer_groups", CONSUMER_GROUPS),
     ("deliveries", DELIVERIES),
+    ("file_locations", FILE_LOCATIONS),
     ("grants", GRANTS),
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
@@ -275,6 +278,7 @@ pub fn may_read(name: &str, role: Role) -> bool {
 fn least_role(name: &str) -> Role {
     match name {
         "audit_log"
+        | "file_locations"
         | "jobs"
         | "row_owners"
         | "topic_limits"
@@ -335,6 +339,7 @@ pub fn table(
         "tables" => tables(read, catalog, session),
         "columns" => columns(read, catalog, session),
         "constraints" => constraints(read, catalog, session),
+        "file_locations" => file_locations(read),
         "grants" => grants(read, catalog, session),
         "views" => views(read, catalog, session),
         "user_settings" => return Ok(Some(users::settings(snapshot, catalog))),

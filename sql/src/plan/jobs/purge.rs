@@ -65,6 +65,8 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         Row | Index | UniqueIndex | Search | Posting | Pending | UserBytes => None,
         // These go with their message or response. An item of a queue has the error of a nack.
         QueueIndex | Cancel | Segment | Lease | Deadline | IdempotencyAge => None,
+        // Apply turns the copies of a removed file into garbage, which has only numbers.
+        FileMove | FileCopy | FileGarbage => None,
         // The statement itself removes these.
         User | Grant | MessageLimit | MessageCount => None,
         // These have at most the name. A lock-out and the audit log must outlive the user.

@@ -12,6 +12,10 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if let Some(mode) = change(tokens, "user_statements", super::allow_list::mode)? {
         return Ok(Statement::ChangeAllowList(ChangeAllowList::Set(mode)));
     }
+    let url = |tokens: &mut Tokens<'_>| tokens.string("a URL in quotes").map(Some);
+    if let Some(url) = change(tokens, "files_to", url)? {
+        return Ok(Statement::SetFilesTo(url));
+    }
     let bytes = |tokens: &mut Tokens<'_>| tokens.number("a number of bytes").map(Some);
     if let Some(bytes) = change(tokens, "user_log_bytes_per_hour", bytes)? {
         return Ok(Statement::SetUserLogBytes(bytes));

@@ -129,6 +129,7 @@ impl Statement {
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::SetSessionDefault(_)
             | Statement::SetUserMaxBytes(_)
+            | Statement::SetFilesTo(_)
             | Statement::SetUserLogBytes(_) => "ALTER SYSTEM",
             Statement::Begin(_) => "BEGIN",
             Statement::Commit | Statement::Chain { commits: true } => "COMMIT",

@@ -1,0 +1,266 @@
+//! Plans the leader's changes of the records about buckets. These functions only read the state.
+
+use storage::check::{under, versioned, violation};
+use storage::file_copies::{self as copies, FileCopy, Garbage, WALKED};
+use storage::keys::{Kind, catalog as keys, meta};
+use storage::{Direction, KeyRange, Read, Result, Scan};
+use types::command::{Envelope, Expectation};
+use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
+use types::files_to::{FilesTo, HOME, PlaceNumber};
+use types::ids::{LogIndex, Version};
+
+use super::copy_of;
+use crate::files::index::Edit;
+use crate::files::repair::{file_of, record};
+use crate::limits::{BUCKET_STEP_BYTES, BUCKET_STEP_FILES, BUCKET_WALK_FILES};
+
+/// The work of one step.
+pub(super) struct Page<T> {
+    pub items: Vec<T>,
+    /// The key at which the next step begins, or `None` at the end.
+    pub next: Option<Vec<u8>>,
+    /// The setting in the state that was read, and its version.
+    pub setting: FilesTo,
+    pub version: Version,
+}
+
+impl<T> Page<T> {
+    fn new(state: &dyn Read) -> Result<Page<T>> {
+        let (version, setting) = copies::setting(state)?;
+        Ok(Page {
+            items: Vec::new(),
+            next: None,
+            setting,
+            version,
+        })
+    }
+}
+
+/// A file that waits for its move.
+pub(super) struct Move {
+    pub copy: FileCopy,
+    pub record: FileRecord,
+    /// The number of its first chunks that are known to be at the destination.
+    pub arrived: usize,
+}
+
+impl Move {
+    pub fn has_arrived(&self) -> bool {
+        self.arrived == self.record.chunk_names().count()
+    }
+}
+
+fn scan(state: &dyn Read, kind: Kind, start: Vec<u8>) -> Scan<'_> {
+    let end = KeyRange::prefix(&kind.prefix()).end;
+    state.scan(&KeyRange { start, end }, Direction::Forward)
+}
+
+impl Edit {
+    fn expect(&mut self, state: &dyn Read, key: Vec<u8>) -> Result<()> {
+        self.expectations.push(unchanged(state, key)?);
+        Ok(())
+    }
+
+    fn replace(&mut self, state: &dyn Read, key: Vec<u8>, after: Option<Vec<u8>>) -> Result<()> {
+        self.set(key.clone(), after, unchanged(state, key)?);
+        Ok(())
+    }
+
+    /// Lists the objects of a copy for deletion.
+    fn discard(&mut self, copy: Option<FileCopy>, file: &FileRecord) {
+        if let Some(copy) = copy.filter(|copy| copy.place != HOME) {
+            self.change(copy.garbage_key(), Some(Garbage::value(file)));
+        }
+    }
+
+    fn if_changed(self) -> Option<Envelope> {
+        (!self.changes.is_empty()).then(|| self.into_envelope())
+    }
+}
+
+fn unchanged(state: &dyn Read, key: Vec<u8>) -> Result<Expectation> {
+    Ok(match state.get(&key)? {
+        Some(stored) => Expectation::version(key, versioned(&stored)?.0),
+        None => Expectation::absent(key),
+    })
+}
+
+/// Gives the next files the moves that a new setting requires. Returns `None` after the last one.
+pub(crate) fn walk(state: &dyn Read) -> Result<Option<Envelope>> {
+    let from = copies::walk(state)?;
+    if from == WALKED {
+        return Ok(None);
+    }
+    let (version, FilesTo { current, .. }) = copies::setting(state)?;
+    let (mut edit, mut files) = (Edit::default(), scan(state, Kind::File, from));
+    edit.expect(state, meta::files_to())?;
+    for pair in files.by_ref().take(BUCKET_WALK_FILES) {
+        let (key, stored) = pair?;
+        let file = file_of(&key)?;
+        let place = copies::complete(state, file)?.map_or(HOME, |copy| copy.place);
+        let moving = copies::moving(state, file)?;
+        if moving.map_or(place, |copy| copy.place) != current {
+            let after = (place != current).then(|| current.to_be_bytes().to_vec());
+            edit.replace(state, keys::file_move(file), after)?;
+            edit.discard(moving, &record(&key, &stored)?.1);
+            edit.expect(state, keys::file_copy(file))?;
+            edit.expectations.push(Expectation::exists(key));
+        }
+    }
+    let next = files.next().transpose()?;
+    let next = next.map_or(WALKED.to_vec(), |(key, _)| key);
+    let position = [&version.to_bytes()[..], &next].concat();
+    edit.replace(state, meta::walked_files(), Some(position))?;
+    Ok(edit.if_changed())
+}
+
+/// Returns the next moves to the current place.
+pub(super) fn moves(state: &dyn Read, from: Vec<u8>) -> Result<Page<Move>> {
+    let (mut page, mut bytes) = (Page::new(state)?, 0);
+    for (count, pair) in scan(state, Kind::FileMove, from).enumerate() {
+        let (key, stored) = pair?;
+        if count == BUCKET_STEP_FILES || bytes >= BUCKET_STEP_BYTES {
+            page.next = Some(key);
+            break;
+        }
+        let copy = FileCopy::of_move(&key, &stored)?;
+        if copy.place == page.setting.current {
+            let key = keys::file(copy.file);
+            let missing = || violation(format!("the file {} of a move is missing", copy.file));
+            let (_, record) = record(&key, &state.get(&key)?.ok_or_else(missing)?)?;
+            bytes += record.size;
+            page.items.push(Move {
+                copy,
+                record,
+                arrived: 0,
+            });
+        }
+    }
+    Ok(page)
+}
+
+/// Ends the moves whose chunks have arrived. `state` is newer than the page.
+pub(super) fn finish(state: &dyn Read, page: &Page<Move>) -> Result<Option<Envelope>> {
+    let mut edit = Edit::default();
+    // Under another setting, even a brief one, nodes may have evicted the chunks that came home.
+    let is_current = copies::setting(state)?.0 == page.version;
+    edit.expect(state, meta::files_to())?;
+    for moved in &page.items {
+        let (copy, file) = (moved.copy, moved.copy.file);
+        if !copies::is_live(state, copy)? {
+            // Its objects may have been deleted before the last one was written.
+            edit.discard(Some(copy), &moved.record);
+        } else if is_current && moved.has_arrived() && copies::moving(state, file)? == Some(copy) {
+            let after = (copy.place != HOME).then(|| copy.to_bytes());
+            edit.replace(state, keys::file_move(file), None)?;
+            edit.replace(state, keys::file_copy(file), after)?;
+            edit.discard(copies::complete(state, file)?, &moved.record);
+        }
+    }
+    Ok(edit.if_changed())
+}
+
+/// Returns the next garbage that was listed up to the log index `until`.
+pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: LogIndex) -> Result<Page<Garbage>> {
+    let (mut page, mut records) = (Page::new(state)?, scan(state, Kind::FileGarbage, from));
+    for pair in records.by_ref().take(BUCKET_STEP_FILES) {
+        let (key, stored) = pair?;
+        let garbage = Garbage::of(&key, &stored)?;
+        if garbage.version.index <= until {
+            page.items.push(garbage);
+        }
+    }
+    page.next = records.next().transpose()?.map(|(key, _)| key);
+    Ok(page)
+}
+
+/// Removes the records of deleted garbage, unless it was listed again meanwhile.
+pub(super) fn forget(deleted: &[Garbage]) -> Option<Envelope> {
+    let mut edit = Edit::default();
+    for Garbage { copy, version, .. } in deleted {
+        let expected = Expectation::version(copy.garbage_key(), *version);
+        edit.set(copy.garbage_key(), None, expected);
+    }
+    edit.if_changed()
+}
+
+/// Returns those objects of a place that no record names, now or later. The state is at the log
+/// index `applied`, and may be outdated.
+pub(super) fn strays(
+    (state, applied): (&dyn Read, LogIndex),
+    place: PlaceNumber,
+    names: Vec<String>,
+) -> Result<Vec<String>> {
+    // After a recovery, earlier attempts may belong to the old cluster, which could still run.
+    let founded = raft::new_cluster::foundings(state)?.pop().unwrap_or(0);
+    let mut strays = Vec::new();
+    for name in names {
+        if let Some(copy) = copy_of(place, &name)
+            && (founded..=applied).contains(&copy.attempt)
+            && !copies::is_live(state, copy)?
+            && state.get(&copy.garbage_key())?.is_none()
+        {
+            strays.push(name);
+        }
+    }
+    Ok(strays)
+}
+
+/// Returns the first chunk in a bucket, if the cluster has taken over the data of another one. That
+/// one may have moved the files elsewhere, beginning with the first.
+pub(super) fn inherited(state: &dyn Read) -> Result<Option<(FileCopy, u32, ChunkName)>> {
+    if raft::new_cluster::foundings(state)?.is_empty() {
+        return Ok(None);
+    }
+    for pair in under(state, &Kind::File.prefix()).take(BUCKET_WALK_FILES) {
+        let (key, stored) = pair?;
+        if let Some(copy) = copies::complete(state, file_of(&key)?)?
+            && let Some(name) = record(&key, &stored)?.1.chunk_names().next()
+        {
+            return Ok(Some((copy, 0, name)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns true if a node may move the chunks of this file to its cache.
+pub(in crate::files) fn may_release(state: &dyn Read, file: FileId) -> Result<bool> {
+    Ok(copies::complete(state, file)?.is_some() && copies::setting(state)?.1.current != HOME)
+}
+
+/// Tells a node whether old files can enter or leave the bucket after a state.
+#[derive(Clone, Copy, Default)]
+pub(in crate::files) struct Motion {
+    setting: Version,
+    is_homeward: bool,
+    /// No file of an earlier period moves under this setting. `None` if no file waits.
+    from: Option<UploadPeriod>,
+}
+
+impl Motion {
+    pub fn of(state: &dyn Read) -> Result<Motion> {
+        let (version, setting) = copies::setting(state)?;
+        let from = match under(state, &Kind::FileMove.prefix()).next().transpose()? {
+            _ if copies::walk(state)? != WALKED => Some(0),
+            Some((key, stored)) => Some(FileCopy::of_move(&key, &stored)?.file.period),
+            None => None,
+        };
+        Ok(Motion {
+            setting: version,
+            is_homeward: setting.current == HOME,
+            from,
+        })
+    }
+
+    /// Returns the first period whose files may have moved between this state and a later one.
+    /// Files that were created meanwhile do not count.
+    pub fn moved_from(self, later: Motion) -> Option<UploadPeriod> {
+        (self.setting != later.setting).then_some(0).or(self.from)
+    }
+
+    /// The same for files that have come home.
+    pub fn returned_from(self, later: Motion) -> Option<UploadPeriod> {
+        let may_return = self.is_homeward || self.setting != later.setting;
+        self.moved_from(later).filter(|_| may_return)
+    }
+}

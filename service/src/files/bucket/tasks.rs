@@ -1,0 +1,150 @@
+//! Runs the background work for buckets, and reports its failures. Each task has its own loop, so
+//! that copying many files delays no deletion.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use storage::check::under;
+use storage::keys::Kind;
+use storage::{Read, file_copies};
+use types::Error;
+use types::files_to::{FilesTo, HOME};
+use types::ids::Term;
+
+use super::mover::Progress;
+use super::shared::Task;
+use super::{object, steps};
+use crate::call::CallFailure;
+use crate::files::{FileService, NODE};
+use crate::limits;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(limits::BUCKET_LOOK_INTERVAL_MS);
+
+impl FileService {
+    /// Starts the tasks, which end with the node. They do nothing until `files_to` is set.
+    pub fn start_bucket_tasks(&self) {
+        use Task::*;
+        let inherited = steps::inherited(&*self.consensus.local_view().state);
+        // `stored` reports an unreadable state.
+        *self.shared.unread.lock() = self.consensus.stored(inherited).unwrap_or_default();
+        for task in [Check, Walk, Count, Move, Delete, List] {
+            tokio::spawn(self.clone().repeat(task));
+        }
+    }
+
+    async fn repeat(self, task: Task) {
+        let mut progress = Progress::default();
+        loop {
+            let began = Instant::now();
+            if let Err(failure) = self.round(task, &mut progress).await {
+                tracing::debug!(?task, ?failure, "work on the bucket ended early");
+            }
+            let rest = began.elapsed() * limits::FILE_REPAIR_PAUSE_FACTOR;
+            let (sweep, has_failed) = (self.settings.sweep_interval, self.end_round(task, began));
+            let check = sweep.min(Duration::from_millis(limits::BUCKET_CHECK_INTERVAL_MS));
+            let pause = match (task, has_failed) {
+                (Task::Check, false) | (Task::List, true) => check,
+                (Task::List, false) => sweep,
+                (Task::Count, _) => LOOK_INTERVAL.max(rest),
+                _ => LOOK_INTERVAL,
+            };
+            let mut leadership = self.consensus.leadership_watch();
+            let stopped = async { while leadership.changed().await.is_ok() {} };
+            if tokio::time::timeout(pause, stopped).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn round(&self, task: Task, progress: &mut Progress) -> Result<(), CallFailure> {
+        let (setting, now) = (self.setting()?, self.consensus.raft().leadership());
+        match task {
+            _ if setting.places.is_empty() => {}
+            Task::Check => self.noted(task, self.check(&setting).await).unwrap_or(()),
+            Task::Count => self.count(now.is_leader).await?,
+            _ if !now.is_leader => {}
+            Task::Walk => {
+                while let Some(step) = self.read_in(now.term, steps::walk).await? {
+                    self.change(now.term, step).await?;
+                }
+            }
+            Task::Move => self.move_files(now.term, progress).await?,
+            Task::Delete => self.delete_garbage(now.term).await?,
+            Task::List => self.delete_strays(&setting).await,
+        }
+        Ok(())
+    }
+
+    /// Reads from the current place. A lost object stays a failure until it is back or unneeded.
+    async fn check(&self, setting: &FilesTo) -> types::Result<()> {
+        let (buckets, unread) = (&self.settings.buckets, *self.shared.unread.lock());
+        if setting.current != HOME {
+            buckets.checked(setting, setting.current).await?;
+        }
+        if let Some((copy, number, name)) = unread {
+            let is_live = file_copies::is_live(&*self.consensus.local_view().state, copy);
+            if self.consensus.stored(is_live)? {
+                let objects = buckets.of(setting, copy.place)?;
+                objects.chunk(NODE, object(copy, number), name).await?;
+            }
+            *self.shared.unread.lock() = None;
+        }
+        Ok(())
+    }
+
+    async fn count(&self, is_leader: bool) -> types::Result<()> {
+        let state = self.consensus.local_view().state;
+        let count = move |kind: Kind| match is_leader {
+            true => under(&*state, &kind.prefix()).try_fold(0_u64, |sum, of| of.map(|_| sum + 1)),
+            false => Ok(0),
+        };
+        let both = move || Ok((count(Kind::FileMove)?, count(Kind::FileGarbage)?));
+        let (counts, report) = (self.blocking(both).await?, &self.settings.report);
+        report.send_modify(|report| (report.waiting_files, report.undeleted_files) = counts);
+        Ok(())
+    }
+
+    fn setting(&self) -> types::Result<FilesTo> {
+        let found = file_copies::setting(&*self.consensus.local_view().state);
+        Ok(self.consensus.stored(found)?.1)
+    }
+
+    /// Reads the current state, if this node still leads in that term.
+    pub(super) async fn read_in<T: Send + 'static>(
+        &self,
+        term: Term,
+        read: impl FnOnce(&dyn Read) -> storage::Result<T> + Send + 'static,
+    ) -> Result<T, CallFailure> {
+        let state = self.state_in(term).await?;
+        Ok(self.blocking(move || read(&*state)).await?)
+    }
+
+    /// Returns the value of a result, or reports its error to operators.
+    pub(super) fn noted<T>(&self, task: Task, result: Result<T, Error>) -> Option<T> {
+        let error = match result {
+            Ok(value) => return Some(value),
+            Err(error) => raft::one_line(&error.message),
+        };
+        let mut failures = self.shared.failures.lock();
+        if !failures.contains_key(&task) {
+            tracing::warn!(?task, error, "cannot use the bucket of files");
+        }
+        failures.insert(task, (Instant::now(), error));
+        self.report_first(&failures);
+        None
+    }
+
+    /// Returns true if the round has had an error.
+    fn end_round(&self, task: Task, began: Instant) -> bool {
+        let mut failures = self.shared.failures.lock();
+        failures.retain(|of, (at, _)| *of != task || *at >= began);
+        self.report_first(&failures);
+        failures.contains_key(&task)
+    }
+
+    fn report_first(&self, failures: &BTreeMap<Task, (Instant, String)>) {
+        let first = failures.values().next().map(|(_, error)| error.clone());
+        let report = &self.settings.report;
+        report.send_modify(|report| report.bucket_failure = first);
+    }
+}

@@ -1,0 +1,263 @@
+//! Tests the leader's steps beside other writes, with the real planner and apply.
+
+use sql::StepInput;
+use storage::file_copies::{self as copies, FileCopy};
+use storage::keys::{Kind, meta};
+use storage::{Batch, Read};
+use types::command::Envelope;
+use types::file::FileId;
+
+use super::steps::{self, Motion, Move, Page};
+use super::{object, place_in};
+use crate::check::tests::rich::Database;
+
+const FILE: FileId = FileId {
+    period: 1,
+    number: [1; 16],
+};
+const UPLOAD: &str = "EXECUTE AS USER 'ann' (INSERT INTO t VALUES (0, FILE('photo')))";
+const A: &str = "ALTER SYSTEM SET files_to = 'file:///a'";
+const B: &str = "ALTER SYSTEM SET files_to = 'file:///b'";
+const RESET: &str = "ALTER SYSTEM RESET files_to";
+
+/// Returns the first moves, as if their chunks had arrived.
+fn copied(state: &dyn Read) -> Page<Move> {
+    let mut page = steps::moves(state, Kind::FileMove.prefix()).unwrap();
+    for file in &mut page.items {
+        file.arrived = file.record.chunk_names().count();
+    }
+    page
+}
+
+/// Plans the end of the first moves.
+pub(crate) fn finish(state: &dyn Read) -> Option<Envelope> {
+    steps::finish(state, &copied(state)).unwrap()
+}
+
+/// Plans the removal of the first garbage.
+pub(crate) fn forget(state: &dyn Read) -> Option<Envelope> {
+    let page = steps::garbage(state, Kind::FileGarbage.prefix(), u64::MAX);
+    steps::forget(&page.unwrap().items)
+}
+
+fn plan(database: &Database, step: &str) -> Option<Envelope> {
+    match step {
+        "walk" => steps::walk(&*database.state()).unwrap(),
+        "finish" => finish(&*database.state()),
+        _ => forget(&*database.state()),
+    }
+}
+
+/// Runs statements and steps.
+fn run(database: &mut Database, script: &[&str]) {
+    for &line in script {
+        if line == "purge" {
+            database.run("DROP USER ann PURGE");
+            let next = |of: &Database| of.planner.job_step(&of.state(), 1, StepInput::default());
+            while let Some(step) = next(database).unwrap() {
+                database.apply(step.plan.into_envelope(0));
+            }
+        } else if line.contains(' ') {
+            database.run(line);
+        } else {
+            database.apply(plan(database, line).expect(line));
+        }
+        assert_eq!(copies::violations(&*database.state()).unwrap(), [""; 0]);
+    }
+}
+
+/// Gives the only file of a state a record of each kind.
+pub(crate) fn add_records(database: &mut Database) {
+    run(database, &[A, "walk", B, "walk", "finish", RESET, "walk"]);
+}
+
+fn after(script: &[&str]) -> Database {
+    let mut database = Database::empty();
+    database.run("CREATE NAMESPACE demo; CREATE USER TABLE t (id INT PRIMARY KEY, photo FILE)");
+    run(&mut database, script);
+    database
+}
+
+fn garbage(database: &Database, until: u64) -> Vec<FileCopy> {
+    let page = steps::garbage(&*database.state(), Kind::FileGarbage.prefix(), until);
+    page.unwrap().items.iter().map(|of| of.copy).collect()
+}
+
+fn holds(database: &Database, planned: &Envelope) -> bool {
+    raft::apply::all_hold(&*database.state(), &planned.expectations).unwrap()
+}
+
+#[test]
+fn a_file_follows_the_setting_and_each_copy_that_it_leaves_is_garbage() {
+    let moved = [A, UPLOAD, "finish"];
+    let cases: [(&[&str], &[&str], &str); 10] = [
+        (&[UPLOAD], &[RESET], "in [], to [], garbage []"),
+        (&[UPLOAD], &[A, "walk"], "in [], to [1], garbage []"),
+        (&[A, UPLOAD], &["purge"], "in [], to [], garbage [1]"),
+        (&[A, UPLOAD], &[RESET, "walk"], "in [], to [], garbage [1]"),
+        (&moved, &[A, "walk"], "in [1], to [], garbage []"),
+        (&moved, &[B, "walk", "finish"], "in [2], to [], garbage [1]"),
+        (
+            &moved,
+            &[B, "walk", A, "walk"],
+            "in [1], to [], garbage [2]",
+        ),
+        (
+            &moved,
+            &[B, "walk", "purge"],
+            "in [], to [], garbage [1, 2]",
+        ),
+        (
+            &moved,
+            &[RESET, "walk", "purge"],
+            "in [], to [], garbage [1]",
+        ),
+        (
+            &moved,
+            &[RESET, "walk", "finish"],
+            "in [], to [], garbage [1]",
+        ),
+    ];
+    for (start, rest, expected) in cases {
+        let database = after(&[start, rest].concat());
+        let [at, to, garbage] = [
+            Vec::from_iter(copies::complete(&*database.state(), FILE).unwrap()),
+            Vec::from_iter(copies::moving(&*database.state(), FILE).unwrap()),
+            garbage(&database, u64::MAX),
+        ]
+        .map(|all| all.iter().map(|copy| copy.place).collect::<Vec<_>>());
+        let found = format!("in {at:?}, to {to:?}, garbage {garbage:?}");
+        assert_eq!(found, expected, "{start:?}, {rest:?}");
+    }
+}
+
+#[test]
+fn a_step_is_outdated_by_a_removal_by_a_setting_and_by_itself() {
+    for (start, step) in [([UPLOAD, A], "walk"), ([A, UPLOAD], "finish")] {
+        for other in ["purge", RESET, B, step] {
+            let mut database = after(&start);
+            let planned = plan(&database, step).unwrap();
+            run(&mut database, &[other]);
+            assert!(!holds(&database, &planned), "{step} after {other}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_returns_to_a_place_gets_other_names() {
+    let database = after(&[A, UPLOAD, RESET, "walk", A, "walk", "finish"]);
+    let new = copies::complete(&*database.state(), FILE).unwrap().unwrap();
+    let old = garbage(&database, u64::MAX)[0];
+    assert!(old.place == new.place && object(old, 0) != object(new, 0));
+}
+
+#[test]
+fn a_file_that_is_removed_while_it_is_copied_is_deleted_again() {
+    let mut database = after(&[A, UPLOAD]);
+    let page = copied(&*database.state());
+    run(&mut database, &["purge"]);
+    let early = plan(&database, "forget").unwrap();
+    database.apply(steps::finish(&*database.state(), &page).unwrap().unwrap());
+    assert!(!holds(&database, &early));
+    assert_eq!(garbage(&database, u64::MAX), [page.items[0].copy]);
+}
+
+#[test]
+fn a_move_ends_only_once_with_all_chunks_and_under_its_own_setting() {
+    let homeward = [A, UPLOAD, "finish", RESET, "walk"];
+    let cases: [(&[&str], &[&str], usize); 3] = [
+        (&[A, UPLOAD], &["finish"], 1),
+        (&[A, UPLOAD], &[], 0),
+        (&homeward, &[A, RESET], 1),
+    ];
+    for (start, meanwhile, arrived) in cases {
+        let mut database = after(start);
+        let mut page = copied(&*database.state());
+        page.items[0].arrived = arrived;
+        run(&mut database, meanwhile);
+        assert!(steps::finish(&*database.state(), &page).unwrap().is_none());
+    }
+}
+
+#[test]
+fn nodes_release_only_complete_copies_and_notice_files_that_come_home() {
+    let mut database = after(&[A, "walk"]);
+    for (line, may_release, returned_from) in [
+        (UPLOAD, false, None),
+        ("finish", true, None),
+        (RESET, false, Some(0)),
+        ("walk", false, Some(0)),
+        ("finish", false, Some(FILE.period)),
+        ("forget", false, None),
+    ] {
+        let before = Motion::of(&*database.state()).unwrap();
+        run(&mut database, &[line]);
+        let state = database.state();
+        assert_eq!(steps::may_release(&*state, FILE).unwrap(), may_release);
+        let found = before.returned_from(Motion::of(&*state).unwrap());
+        assert_eq!(found, returned_from, "{line}");
+    }
+}
+
+#[test]
+fn a_backup_can_read_a_file_that_is_removed_after_it_began() {
+    let mut database = after(&[A, UPLOAD, "finish"]);
+    let readable = |of: &Database| copies::readable(&*of.state(), FILE).unwrap();
+    let (began, copy) = (database.index, readable(&database));
+    run(&mut database, &["purge"]);
+    assert!(garbage(&database, began).is_empty() && readable(&database) == copy);
+    assert_eq!(garbage(&database, database.index), copy);
+}
+
+#[test]
+fn a_listing_deletes_only_this_clusters_objects_that_were_forgotten() {
+    let mut database = after(&[A]);
+    let (outdated, index) = (database.state(), database.index);
+    run(&mut database, &[UPLOAD]);
+    let name = object(copied(&*database.state()).items[0].copy, 0);
+    assert_eq!(name, format!("f0001/{}.{}.0", "01".repeat(16), index + 1));
+    let strays = |state: &dyn Read, index| {
+        let names = vec![name.clone(), format!("{name}.old"), "place".to_owned()];
+        steps::strays((state, index), 1, names).unwrap()
+    };
+    assert!(strays(&*outdated, index).is_empty());
+    for line in ["finish", "purge", "forget"] {
+        assert!(strays(&*database.state(), database.index).is_empty());
+        run(&mut database, &[line]);
+    }
+    assert_eq!(strays(&*database.state(), database.index), [name.as_str()]);
+    let mut recovered = Batch::new(database.state());
+    recovered.put(meta::foundings(), 1_000_u64.to_be_bytes().to_vec());
+    assert!(strays(&recovered, 2_000).is_empty());
+}
+
+#[test]
+fn a_recovered_cluster_checks_that_its_first_object_still_exists() {
+    let mut state = Batch::new(after(&[A, UPLOAD, "finish"]).state());
+    assert!(steps::inherited(&state).unwrap().is_none());
+    state.put(meta::foundings(), 1_000_u64.to_be_bytes().to_vec());
+    assert_eq!(steps::inherited(&state).unwrap().unwrap().0.file, FILE);
+}
+
+#[test]
+fn a_restored_state_knows_no_bucket() {
+    let mut database = after(&[UPLOAD]);
+    add_records(&mut database);
+    let mut restored = Batch::new(database.state());
+    copies::clear(&mut restored);
+    assert!(copies::setting(&restored).unwrap().1.places.is_empty());
+    assert_eq!(copies::violations(&restored).unwrap(), [""; 0]);
+}
+
+#[test]
+fn each_set_is_probed() {
+    let database = after(&[A]);
+    for (text, url) in [
+        (A, Some("file:///a")),
+        (B, Some("file:///b")),
+        (RESET, None),
+    ] {
+        let plan = database.plan_as_ann(types::schema::Role::Dba, text);
+        assert_eq!(place_in(&plan.commands).map(|of| of.url).as_deref(), url);
+    }
+}

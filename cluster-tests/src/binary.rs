@@ -1,6 +1,7 @@
 //! Finds the `duet` binary to test.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 /// Environment variable with the path of the binary, set by `cargo xtask test`.
 const VARIABLE: &str = "DUET_BIN";
@@ -34,4 +35,14 @@ pub fn of_full_tier(variable: &str) -> PathBuf {
 /// Returns the path of the server that contains the planted bugs.
 pub fn planted() -> PathBuf {
     of_full_tier("DUET_PLANTED_BIN")
+}
+
+/// Keeps a command from inheriting the developer's own settings, such as those of a real bucket.
+pub(crate) fn forget_settings(command: &mut Command) {
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("DUET_") || text.starts_with("AWS_") {
+            command.env_remove(&name);
+        }
+    }
 }

@@ -5,10 +5,6 @@ use std::path::{Path, PathBuf};
 
 /// Returns the paths of the chunks in a data directory, ordered by their names.
 pub fn stored(data_dir: &Path) -> Vec<PathBuf> {
-    let list = |directory: &Path| -> Vec<PathBuf> {
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).collect()
-    };
     // The node moves chunks to subdirectories, so list those last.
     let files = data_dir.join("files");
     let mut chunks = list(&files);
@@ -17,4 +13,16 @@ pub fn stored(data_dir: &Path) -> Vec<PathBuf> {
     chunks.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
     chunks.dedup_by(|a, b| a.file_name() == b.file_name());
     chunks
+}
+
+/// Returns the total size of the chunks in a data directory, including the cached ones.
+pub fn bytes(data_dir: &Path) -> usize {
+    let paths = [stored(data_dir), list(&data_dir.join("files-cache"))];
+    let chunks = paths.iter().flatten().flat_map(fs::metadata);
+    chunks.map(|chunk| chunk.len() as usize).sum()
+}
+
+fn list(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).collect()
 }

@@ -8,6 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
+use crate::bucket::Bucket;
 use crate::lab::{Namespaces, Network, Proxy, Relays};
 use crate::node::Node;
 use crate::{Api, Metrics, ROOT_PASSWORD, User, wait};
@@ -36,6 +37,7 @@ pub struct Cluster {
     disk_mib: u32,
     /// Proxies between clients and nodes.
     proxies: Vec<Proxy>,
+    bucket: Option<Arc<Bucket>>,
     /// Nodes that were removed from the cluster. Their logs are checked too.
     former: Vec<Node>,
     env: Vec<(String, String)>,
@@ -131,6 +133,22 @@ impl Cluster {
         }
     }
 
+    /// Gives the endpoint and the keys of a bucket to commands, and to nodes at their next start.
+    pub fn give_bucket(&mut self, bucket: Arc<Bucket>) {
+        for (name, value) in bucket.endpoint.env() {
+            self.env.push((name.to_owned(), value.to_owned()));
+            for node in &mut self.nodes {
+                node.set(name, value);
+            }
+        }
+        self.bucket = Some(bucket);
+    }
+
+    /// Returns the bucket, if the cluster was given one.
+    pub fn bucket(&self) -> Option<Arc<Bucket>> {
+        self.bucket.clone()
+    }
+
     /// Starts a proxy between clients and each node, which can drop responses.
     pub async fn open_proxies(&mut self) {
         for node in &self.nodes {
@@ -217,6 +235,7 @@ impl Cluster {
             relays: None,
             disk_mib: 0,
             proxies: Vec::new(),
+            bucket: None,
             former: Vec::new(),
             env: all,
             server: None,
@@ -406,13 +425,10 @@ impl Cluster {
     /// Returns the command that runs `duet` as `root` on this cluster.
     pub fn duet_command(&self, args: &[&str]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(crate::binary::duet());
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("DUET_") {
-                command.env_remove(name);
-            }
-        }
+        crate::binary::forget_settings(command.as_std_mut());
         command
             .args(args)
+            .envs(self.bucket.iter().flat_map(|bucket| bucket.endpoint.env()))
             .env("DUET_URL", self.urls().join(","))
             .env("DUET_USER", "root")
             .env("DUET_PASSWORD", ROOT_PASSWORD)

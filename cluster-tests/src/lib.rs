@@ -8,6 +8,7 @@
 //! This crate depends on `api` and `client` only, not on the server's code.
 
 pub mod binary;
+pub mod bucket;
 pub mod certificates;
 pub mod chaos;
 pub mod check;

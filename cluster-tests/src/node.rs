@@ -278,11 +278,7 @@ impl Node {
                 command
             }
         };
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("DUET_") {
-                command.env_remove(name);
-            }
-        }
+        binary::forget_settings(&mut command);
         command
             .arg("serve")
             .arg("--data-dir")

@@ -39,7 +39,7 @@ usage: cargo xtask COMMAND
                         binaries; FILTER is passed to nextest
   chaos [ARGS]          build, then inject faults into a loaded cluster and check its guarantees;
                         --minutes N, --seed S, --faults F1,F2-power-all, --workloads W2,
-                        --nodes N, --history FILE, --plan
+                        --nodes N, --history FILE, --plan, --bucket
   planted [ARGS]        plant bugs and verify that the checks find them (needs root);
                         --bugs NAME,NAME, --list, --no-control, --points --times N
   differential [ARGS]   build, then compare Duet's answers to SQL with PostgreSQL's; --minutes N,
@@ -242,6 +242,9 @@ fn exec_test_program(workspace: &Workspace, name: &str, args: &[String]) -> Resu
     cargo::run(cargo::optimised(&mut build))?;
     let mut program = std::process::Command::new(workspace.bin_dir().join(name));
     program.args(args).env("DUET_BIN", workspace.duet()?);
+    if args.iter().any(|arg| arg == "--bucket") {
+        program.env("PATH", setup::python::path_for_tests(workspace.root())?);
+    }
     Err(anyhow::Error::new(program.exec()).context(format!("cannot start {name}")))
 }
 

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::{env, fs, io, iter, thread};
+use std::{env, fs, io, thread};
 
 use anyhow::{Result, ensure};
 
@@ -149,11 +149,9 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     sdk::build(workspace.root())?;
     let mut variables = vec![(DUET_TEST_PYTHON, python.into())];
     variables.push((DUET_BENCH_PYTHON, bench::python(workspace.root())?.into()));
+    variables.push(("PATH", setup::python::path_for_tests(workspace.root())?));
     if tier.has_all() {
-        let path = env::var_os("PATH").unwrap_or_default();
-        let programs = setup::full::ensure(workspace.root())?;
-        let path = iter::once(programs).chain(env::split_paths(&path));
-        variables.push(("PATH", env::join_paths(path)?));
+        setup::full::ensure()?;
     }
     Ok(variables)
 }

@@ -34,6 +34,9 @@ struct Arguments {
     /// faults are then left out [default: only if the lab is not available]
     #[arg(long)]
     no_lab: bool,
+    /// Move files to an S3 server on loopback, and add its faults. Implies --no-lab and W10
+    #[arg(long)]
+    bucket: bool,
     /// Record the responses to all clients in this file [default: kept only if the run fails]
     #[arg(long)]
     history: Option<PathBuf>,
@@ -46,7 +49,11 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
+    arguments.no_lab |= arguments.bucket;
+    if arguments.bucket && !arguments.workloads.is_empty() {
+        arguments.workloads.push("W10".into());
+    }
     let faults = Fault::named(&arguments.faults);
     if faults.is_empty() {
         let names: Vec<&str> = Fault::all().iter().map(|fault| fault.name()).collect();
@@ -102,8 +109,9 @@ fn main() -> ExitCode {
         ExitCode::SUCCESS
     } else {
         eprintln!(
-            "chaos: to repeat this run: cargo xtask chaos --seed {seed} --minutes {}",
-            arguments.minutes
+            "chaos: to repeat this run: cargo xtask chaos --seed {seed} --minutes {}{}",
+            arguments.minutes,
+            if arguments.bucket { " --bucket" } else { "" }
         );
         ExitCode::FAILURE
     }
@@ -118,6 +126,7 @@ fn setting(arguments: &Arguments) -> Setting {
     Setting {
         nodes: arguments.nodes,
         in_lab: !arguments.no_lab && missing.is_none(),
+        has_bucket: arguments.bucket,
     }
 }
 

@@ -37,6 +37,8 @@ pub struct Setting {
     /// True if each node has its own disk and network ([`crate::lab`]). Otherwise only processes
     /// and connections can be broken, which does not need root.
     pub in_lab: bool,
+    /// True if files move to a bucket. It is on loopback, which nodes in the lab cannot reach.
+    pub has_bucket: bool,
 }
 
 /// The future of a fault or a workload.

@@ -1,6 +1,7 @@
 //! Runs the plan of a chaos run: starts the cluster and the clients, injects the faults and runs
 //! the checks.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::bounds::Bounds;
@@ -11,6 +12,7 @@ use super::report::Played;
 use super::workloads::rows::Rows;
 use super::workloads::{Running, Verdict, Workload, files};
 use super::{Plan, Report, Setting, Step};
+use crate::bucket::{self, Bucket};
 use crate::cluster::Cluster;
 use crate::{User, sound, wait};
 
@@ -134,7 +136,9 @@ pub async fn run(
 /// clocks.
 async fn start_cluster(plan: &Plan, setting: Setting) -> Cluster {
     let has_network = plan.steps.iter().any(|step| step.fault.needs_network());
-    let env = [&LITTLE_LOG[..], &[files::SWEEP]].concat();
+    let cache = files::CACHE_BYTES.to_string();
+    let of_files = [files::SWEEP, (bucket::CACHE_BYTES, cache.as_str())];
+    let env = [&LITTLE_LOG[..], &of_files].concat();
     let mut cluster = match (setting.in_lab, has_network) {
         (true, _) => Cluster::describe_in_lab(setting.nodes, DISK_MIB, &env),
         (false, true) => Cluster::describe_with_relays(setting.nodes, &env),
@@ -143,7 +147,14 @@ async fn start_cluster(plan: &Plan, setting: Setting) -> Cluster {
     if plan.steps.iter().any(|step| step.fault.needs_clocks()) {
         cluster.give_clocks();
     }
+    if setting.has_bucket {
+        cluster.give_bucket(Arc::new(Bucket::start().await));
+    }
     cluster.bootstrap().await;
+    if setting.has_bucket {
+        let root = cluster.root().await;
+        root.ok(&bucket::set_files_to("files/0")).await;
+    }
     if plan.steps.iter().any(|step| step.fault.needs_proxies()) {
         cluster.open_proxies().await;
     }

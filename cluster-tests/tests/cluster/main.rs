@@ -7,6 +7,7 @@
 
 mod access;
 mod backups;
+mod buckets;
 mod cli;
 mod faults;
 mod limits;

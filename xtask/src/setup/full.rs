@@ -1,16 +1,11 @@
 //! Installs the programs that only the full tier of tests runs.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
 
-use super::{
-    Need, PEER_NEEDS, Packages, ensure_all, ensure_without_service, on_path, python, succeeds,
-};
-
-/// File with the versions of the programs from PyPI, relative to the workspace.
-const REQUIREMENTS: &str = "cluster-tests/requirements.txt";
+use super::{Need, PEER_NEEDS, Packages, ensure_all, ensure_without_service, on_path, succeeds};
 
 const NEEDS: &[Need] = &[
     Need {
@@ -61,10 +56,9 @@ const NGINX_NEEDS: &[Need] = &[Need {
     present: || on_path(&["nginx"]) || Path::new("/usr/sbin/nginx").exists(),
 }];
 
-/// Installs missing programs. Returns the directory of those from PyPI, which is not on the path.
-pub fn ensure(root: &Path) -> Result<PathBuf> {
+/// Installs missing programs.
+pub fn ensure() -> Result<()> {
     ensure_all(NEEDS)?;
     ensure_all(PEER_NEEDS)?;
-    ensure_without_service(NGINX_NEEDS, "nginx")?;
-    python::environment("python", &root.join(REQUIREMENTS))
+    ensure_without_service(NGINX_NEEDS, "nginx")
 }

@@ -1,8 +1,9 @@
 //! Installs packages from PyPI into virtual environments in the cache.
 
-use std::fs;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs, iter};
 
 use anyhow::{Context, Result};
 
@@ -35,4 +36,12 @@ pub fn environment(name: &str, requirements: &Path) -> Result<PathBuf> {
         fs::write(&installed, wanted)?;
     }
     Ok(programs)
+}
+
+/// Installs the programs that the tests of clusters start, and returns a `PATH` that has them.
+pub fn path_for_tests(root: &Path) -> Result<OsString> {
+    let programs = environment("python", &root.join("cluster-tests/requirements.txt"))?;
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = iter::once(programs).chain(env::split_paths(&path));
+    Ok(env::join_paths(path)?)
 }

@@ -1,6 +1,7 @@
 //! The faults, one file per code. Each file lists its faults in `KINDS`.
 
 mod answers;
+mod bucket;
 mod clock;
 mod consumers;
 mod corrupt;
@@ -29,7 +30,7 @@ use super::Setting;
 use crate::lab;
 
 /// All faults, in the order of their codes.
-const KINDS: [&[Kind]; 21] = [
+const KINDS: [&[Kind]; 22] = [
     kill::KINDS,
     power::KINDS,
     pause::KINDS,
@@ -51,6 +52,7 @@ const KINDS: [&[Kind]; 21] = [
     overload::KINDS,
     memory::KINDS,
     files::KINDS,
+    bucket::KINDS,
 ];
 
 /// Faults of the network between nodes, which the lab or relays can cause.
@@ -94,6 +96,9 @@ impl Fault {
 
     /// Returns the reason why this machine cannot inject the fault, or none if it can.
     pub fn missing(self, setting: Setting) -> Option<String> {
+        if self.is_of(bucket::KINDS) {
+            return (!setting.has_bucket).then(|| "it needs --bucket".into());
+        }
         if self.needs_lab() && !setting.in_lab {
             return Some("it needs the lab".into());
         }
@@ -177,6 +182,7 @@ mod tests {
         let setting = Setting {
             nodes: 5,
             in_lab: false,
+            has_bucket: false,
         };
         for (name, possible) in [
             ("F1-kill-leader", true),

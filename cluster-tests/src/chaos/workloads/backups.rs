@@ -2,6 +2,7 @@
 //! backup is restored into a new cluster. That cluster must have the changes up to the log index of
 //! the backup, each with its message, and no later ones.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::process::Command;
@@ -9,6 +10,7 @@ use tokio::sync::watch;
 
 use super::changes::{Editor, read, table_sql};
 use super::{Kind, Notes, Running, Tasks, Verdict, files, pause};
+use crate::bucket::Bucket;
 use crate::chaos::Task;
 use crate::chaos::history::{History, Outcome};
 use crate::chaos::pairs::{Act, Facts, Filter, Op, Route, Span, violations};
@@ -51,6 +53,7 @@ struct Backups {
     wrong: Notes<String>,
     /// URL of the directory with the backups.
     target: String,
+    bucket: Option<Arc<Bucket>>,
 }
 
 /// A complete backup.
@@ -104,6 +107,7 @@ impl Backups {
             made,
             wrong,
             target,
+            bucket: cluster.bucket(),
         }
     }
 
@@ -126,6 +130,9 @@ impl Backups {
     async fn restored(&self, backup: &Backup) -> Vec<String> {
         let Backup { id, index } = backup;
         let mut cluster = Cluster::describe(1, &[]);
+        if let Some(bucket) = &self.bucket {
+            cluster.give_bucket(Arc::clone(bucket));
+        }
         let data_dir = cluster.nodes()[0].data_dir().display().to_string();
         let restore = ["restore", "--from", &self.target, "--backup", id];
         let restore = [&restore[..], &["--data-dir", &data_dir]].concat();

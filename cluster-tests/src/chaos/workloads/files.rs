@@ -1,5 +1,6 @@
 //! W10: clients upload files with their rows, download them again, and delete the rows. At the end
 //! every node must return the bytes of each row's file, and must have removed all other files.
+//! A bucket must have exactly the files of the rows, and nodes then keep only a cache.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,6 +13,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::{Kind, Notes, REQUEST_MAX, Running, Tasks, Verdict, cell, pace, pause};
+use crate::bucket::Bucket;
 use crate::chaos::Task;
 use crate::chaos::history::{History, Outcome, RecordingClient};
 use crate::check::Expected;
@@ -29,6 +31,8 @@ pub(super) const KINDS: &[Kind] = &[Kind {
 /// Makes the leader search for unused files every few seconds instead of every hour. The same time
 /// limits how long an upload may take.
 pub(in crate::chaos) const SWEEP: (&str, &str) = ("DUET_FILE_SWEEP_SECONDS", "5");
+/// Size of each node's cache, which holds about a tenth of the files in a bucket.
+pub(in crate::chaos) const CACHE_BYTES: usize = 50_000;
 
 const CLIENTS: usize = 2;
 /// Number of rows per client above which it uploads no more files.
@@ -102,7 +106,10 @@ impl Files {
         wrong.extend(violations(&fates, &rows));
         wrong.extend(unreadable(cluster, &rows).await);
         if wrong.is_empty() {
-            wrong = leftover(cluster, root).await;
+            wrong = match cluster.bucket() {
+                Some(bucket) => leftover_objects(cluster, root, &bucket).await,
+                None => leftover(cluster, root).await,
+            };
         }
         Verdict {
             checked: vec![
@@ -362,6 +369,34 @@ async fn leftover(cluster: &Cluster, root: &User) -> Vec<String> {
                 eprintln!("chaos: {searches} searches for unused files were too few for a check");
             }
             return wrong;
+        }
+        // sleep: interval between two checks of the files of other processes
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+}
+
+/// Waits until the bucket has exactly the parts that the rows need, and nodes only their caches.
+/// Then reads all files again, because a wrong deletion shows only now.
+async fn leftover_objects(cluster: &Cluster, root: &User, bucket: &Bucket) -> Vec<String> {
+    let until = Instant::now() + REMOVED_MAX;
+    loop {
+        let rows = rows(cluster, root).await;
+        let (needed, mut objects) = (parts(&rows), bucket.server.objects("files/").await);
+        // ALTER SYSTEM writes these, and can leave a probe behind after a timeout.
+        objects.retain(|key, _| !key.ends_with("/place") && !key.contains("/probe."));
+        let nodes = cluster.nodes().iter();
+        let cached: Vec<usize> = nodes
+            .map(|node| crate::chunks::bytes(&node.data_dir()))
+            .collect();
+        if objects.len() == needed && cached.iter().all(|bytes| *bytes <= CACHE_BYTES) {
+            return unreadable(cluster, &rows).await;
+        }
+        if Instant::now() > until {
+            return vec![format!(
+                "files: the rows need {needed} objects and a cache holds {CACHE_BYTES} bytes, but \
+                 the nodes have {cached:?} bytes and the bucket has {} objects: {objects:?}",
+                objects.len()
+            )];
         }
         // sleep: interval between two checks of the files of other processes
         tokio::time::sleep(LOOK_PAUSE).await;

@@ -2,13 +2,13 @@
 //! positions of consumer groups.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use cluster_tests::bucket::Bucket;
 use cluster_tests::check::{Expected, Op};
 use cluster_tests::load::{Load, Table};
-use cluster_tests::{Cluster, ROOT_PASSWORD, binary, ports, wait};
-use reqwest::Method;
+use cluster_tests::{Cluster, ROOT_PASSWORD, binary, wait};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -19,7 +19,7 @@ use crate::support::own::Own;
 const WRITERS: u32 = 4;
 /// Number of acknowledged writes before, during and after a backup.
 const WRITES: u64 = 100;
-/// Time limit for a node to report a backup, and for the S3 server to start.
+/// Time limit for a node to report a backup.
 const KNOWN_MAX: Duration = Duration::from_secs(30);
 const FINISHED: &str = "duet_backup_finished_seconds";
 const ARCHIVED: &str = "duet_backup_archived_seconds";
@@ -400,52 +400,11 @@ async fn only_administrators_can_copy_the_state() {
     future.refused(400, "INVALID_INPUT");
 }
 
-/// A server with the interface of S3: <https://docs.getmoto.org>.
-struct Moto {
-    url: String,
-    process: Child,
-}
-
-impl Moto {
-    /// Starts the server.
-    fn start() -> Moto {
-        let address = ports::free();
-        let started = Command::new("moto_server")
-            .args(["-H", &address.ip().to_string()])
-            .args(["-p", &address.port().to_string()])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        Moto {
-            url: format!("http://{address}"),
-            process: started.expect("`moto_server` is installed: run `cargo xtask test --full`"),
-        }
-    }
-}
-
-impl Drop for Moto {
-    fn drop(&mut self) {
-        // An error means that the process has already ended.
-        drop((self.process.kill(), self.process.wait()));
-    }
-}
-
 #[tokio::test]
 async fn a_bucket_holds_backups() {
-    let moto = Moto::start();
+    let bucket = Bucket::start().await;
     let cluster = Cluster::start(1).await;
-    let api = cluster.api();
-    wait::until("the bucket exists", KNOWN_MAX, async || {
-        let created = api.send(Method::PUT, &moto.url, "/bucket", None, &[]).await;
-        (created.ok()?.status == 200).then_some(())
-    })
-    .await;
-    let env = [
-        ("AWS_ENDPOINT_URL", moto.url.as_str()),
-        ("AWS_ACCESS_KEY_ID", "key"),
-        ("AWS_SECRET_ACCESS_KEY", "secret"),
-        ("AWS_REGION", "us-east-1"),
-    ];
+    let env = bucket.endpoint.env();
     let restored = cluster.directory().join("restored").display().to_string();
     const URL: &str = "s3://bucket/duet";
     for args in [

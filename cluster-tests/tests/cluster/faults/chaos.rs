@@ -8,19 +8,37 @@ use cluster_tests::lab;
 const LAB: Setting = Setting {
     nodes: 3,
     in_lab: true,
+    has_bucket: false,
 };
 const NO_LAB: Setting = Setting {
     nodes: 3,
     in_lab: false,
+    has_bucket: false,
+};
+const BUCKET: Setting = Setting {
+    has_bucket: true,
+    ..NO_LAB
 };
 /// The seed is fixed, so that each test run has the same faults, and a new failure comes from a
 /// change of the code. `cargo xtask chaos` uses random seeds.
 const SEED: u64 = 1;
 
-/// The chaos run of the gate. The other tests of this file belong to the full tier.
+/// The gate runs this test and the next. The others belong to the full tier.
 #[tokio::test]
 async fn a_leader_is_killed_and_disconnected_and_all_nodes_lose_power() {
     survive(&["F1-kill-leader", "F4-isolate-leader", "F2-power-all"]).await;
+}
+
+#[tokio::test]
+async fn without_the_lab_the_bucket_fails_and_a_leader_is_killed() {
+    let workloads = Workload::named(&["W10".into()]).expect("the workload exists");
+    survive_in(BUCKET, &["F21-late-writes"], &workloads).await;
+}
+
+#[tokio::test]
+async fn without_the_lab_the_bucket_fails_in_every_way() {
+    let workloads = Workload::named(&["W10".into(), "W11".into()]).expect("the workloads exist");
+    survive_in(BUCKET, &["F21", "F1-kill-all", "F3"], &workloads).await;
 }
 
 #[tokio::test]

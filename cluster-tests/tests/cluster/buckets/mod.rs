@@ -1,0 +1,7 @@
+//! Files in a bucket.
+
+mod deletes;
+mod fixture;
+mod moves;
+mod outages;
+mod restores;

@@ -1,0 +1,131 @@
+//! A backup holds the bytes of the files in a bucket. A restore leaves the objects alone, and a
+//! recovered cluster keeps them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster_tests::bucket::{CACHE_BYTES, Operation, Outage, set_files_to};
+use cluster_tests::{Cluster, sound, wait};
+
+use super::fixture::{FILE_BYTES, Fixture, SWEEP, UNDELETED, upload_as};
+use crate::statements::files::{cell, path};
+
+/// Returns the uncompressed size of the parts of all backups, in whole files.
+fn files_in(directory: &Path) -> usize {
+    let parts = std::fs::read_dir(directory.join("parts")).unwrap();
+    let parts = parts.map(|part| std::fs::File::open(part.unwrap().path()).unwrap());
+    let bytes = parts.map(|part| zstd::decode_all(part).unwrap().len());
+    bytes.sum::<usize>() / FILE_BYTES
+}
+
+/// Stops the original, and restores it into a cluster with the same keys for the bucket. That
+/// cluster must have the first `files` files, and never touch the objects of the original.
+async fn assert_restored(original: &mut Fixture, from: &[&str], files: u32) {
+    original.cluster.kill_all();
+    let bucket = Arc::clone(&original.bucket);
+    let objects = original.objects("a").await;
+    bucket.endpoint.reopen();
+    bucket.endpoint.take_requests();
+    let mut cluster = Cluster::describe(1, &[SWEEP, (CACHE_BYTES, "0")]);
+    cluster.give_bucket(Arc::clone(&bucket));
+    let data_dir = cluster.nodes()[0].data_dir().display().to_string();
+    let restore = [&["restore", "--data-dir", &data_dir, "--from"], from].concat();
+    cluster.duet_ok(&restore).await;
+    cluster.restart(&[0]).await;
+    let root = cluster.root().await;
+    let it = Fixture {
+        cluster,
+        bucket,
+        root,
+    };
+    assert!(!it.has_location().await);
+    it.assert_served(0..files).await;
+    sound::assert_sound(&it.cluster).await;
+    assert_eq!(it.bucket.endpoint.take_requests(), []);
+
+    // Both clusters can share the location.
+    it.root.ok(&set_files_to("a")).await;
+    it.until_moved(0).await;
+    it.assert_served(0..files).await;
+    for request in it.bucket.endpoint.take_requests() {
+        let is_foreign = request.keys.iter().any(|key| objects.contains(key));
+        assert!(!is_foreign, "{request:?}");
+    }
+    assert!(it.objects("a").await.is_superset(&objects));
+}
+
+#[tokio::test]
+async fn a_backup_has_each_chunk_once_and_a_restore_needs_no_bucket() {
+    let mut it = Fixture::start(1, 0).await;
+    let objects = it.fill(0..5).await;
+    // The state of the backup also has an object that waits for its deletion.
+    upload_as(&it.root.create("ann", "user").await, 0..1).await;
+    it.until_moved(0).await;
+    it.bucket
+        .endpoint
+        .fail(Outage::Delays(&[Operation::Delete]));
+    it.root.ok("DROP USER ann PURGE").await;
+    it.until_metric(UNDELETED, 1.0).await;
+
+    let directory = it.cluster.directory().join("backups");
+    let target = format!("file://{}", directory.display());
+    it.bucket.endpoint.take_requests();
+    for _ in 0..3 {
+        it.cluster.duet_ok(&["backup", "--to", &target]).await;
+        assert_eq!(files_in(&directory), 5);
+    }
+    // One of seven backups verifies a part, and reads its chunks again.
+    let requests = it.bucket.endpoint.take_requests();
+    for key in &objects {
+        let reads = requests.iter().filter(|it| it.keys.contains(key)).count();
+        assert!((1..=2).contains(&reads), "{reads} reads of {key}");
+    }
+
+    it.bucket.endpoint.fail(Outage::Refuses);
+    it.cluster.duet_ok(&["backup", "verify", &target]).await;
+    let table = [
+        "restore", "--from", &target, "--table", "d.t", "--as", "d.old",
+    ];
+    it.cluster.duet_ok(&table).await;
+    let copy = path("d.old", &cell(&it.root, "d.old", 3).await);
+    it.assert_download(&it.cluster.urls()[0], &copy, 3).await;
+    assert_restored(&mut it, &[&target], 5).await;
+}
+
+#[tokio::test]
+#[ignore = "waits for the archive of the log"]
+async fn a_restore_from_the_archived_log_needs_no_bucket() {
+    let mut it = Fixture::start(1, 0).await;
+    let directory = it.cluster.directory().join("backups");
+    let target = format!("file://{}", directory.display());
+    it.cluster.duet_ok(&["backup", "--to", &target]).await;
+    // Only the log has the setting and the marks, and only the bucket has the bytes.
+    it.fill(0..3).await;
+    let time = it.root.cells("SELECT NOW()").await[0][0].clone();
+    let last = it.root.sql("DELETE FROM d.t WHERE id = 2").await.index();
+    let follow = ["backup", "--to", &target, "--follow"];
+    let mut archiver = it.cluster.duet_command(&follow).spawn().unwrap();
+    wait::until_archived(&directory, last).await;
+    archiver.kill().await.unwrap();
+    assert_restored(&mut it, &[&target, "--at", time.as_str().unwrap()], 3).await;
+    assert_restored(&mut it, &[&target, "--at", "latest"], 2).await;
+}
+
+#[tokio::test]
+async fn a_recovered_cluster_keeps_the_objects() {
+    let mut it = Fixture::start(2, 0).await;
+    let objects = it.fill(0..3).await;
+    it.cluster.kill_all();
+    it.cluster.forget(0);
+    let data_dir = it.cluster.nodes()[0].data_dir().display().to_string();
+    let recover = ["cluster", "recover", "--data-dir", &data_dir, "--yes"];
+    it.cluster.duet_ok(&recover).await;
+    it.cluster.restart(&[0]).await;
+    it.root = it.cluster.root().await;
+    assert!(it.has_location().await);
+    it.upload(3..4).await;
+    it.until_moved(0).await;
+    it.assert_served(0..4).await;
+    assert!(it.until_objects("a", 4).await.is_superset(&objects));
+    sound::assert_sound(&it.cluster).await;
+}

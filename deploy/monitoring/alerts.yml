@@ -314,6 +314,31 @@ groups:
             full or no reachable node has them. Run `duet cluster doctor`, and remove no node
             meanwhile (docs/operations/cluster.md, "Remove a node").
 
+      - alert: DuetBucketFails
+        expr: duet_files_bucket_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the bucket of files"
+          description: >-
+            Downloads of files that no node has may fail, and new files stay on the disks.
+            `duet cluster doctor` shows the error (docs/operations/bucket.md, "The bucket fails").
+
+      # A busy cluster often has a few files that wait, and a large move takes long but progresses.
+      - alert: DuetFilesStuck
+        expr: >-
+          (min_over_time(duet_files_waiting[1h]) > 0
+            and min_over_time(duet_files_waiting[1h]) >= duet_files_waiting offset 1h)
+          or (min_over_time(duet_files_undeleted[1h]) > 0
+            and min_over_time(duet_files_undeleted[1h]) >= duet_files_undeleted offset 1h)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} files of {{ $labels.job }} wait to be moved or deleted"
+          description: >-
+            Their number has not fallen for an hour. Run `duet cluster doctor`, and read the
+            leader's log (docs/operations/bucket.md, "The bucket fails").
+
       - alert: DuetSnapshotsFail
         expr: increase(duet_raft_snapshot_send_failures_total[30m]) > 2
         labels: {severity: warning}

@@ -410,3 +410,21 @@ tests:
       - expr: count by (alertname, severity, job, instance, group) (ALERTS{alertstate="firing"})
         eval_time: 50m
         exp_samples: []
+
+  - name: the bucket of files
+    interval: 1m
+    input_series:
+      - {series: 'duet_files_bucket_failing{job="down"}', values: 1x80}
+      - {series: 'duet_files_bucket_failing{job="brief"}', values: 0x77 1x2}
+      - {series: 'duet_files_waiting{job="down"}', values: 1+1x80}
+      - {series: 'duet_files_waiting{job="moving"}', values: 900-1x80}
+      - {series: 'duet_files_waiting{job="busy"}', values: 2x40 1 3x40}
+      - {series: 'duet_files_undeleted{job="denied"}', values: 2x80}
+      - {series: 'duet_files_undeleted{job="idle"}', values: 0x80}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DuetBucketFails", job="down"}', value: 1}
+          - {labels: '{alertname="DuetFilesStuck", job="down"}', value: 1}
+          - {labels: '{alertname="DuetFilesStuck", job="denied"}', value: 1}

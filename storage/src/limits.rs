@@ -48,8 +48,8 @@ pub const STORAGE_INFO_LOG_BYTES: usize = 16 * MIB;
 /// The part of a record's key that a violation shows. Beyond: it is cut off.
 pub const CHECK_KEY_MAX_BYTES: usize = 64;
 
-/// Longest lexeme in the index of a text. Beyond: it is cut off, and the row decides. This is a part
-/// of the disk format.
+/// Longest lexeme in the index of a text. Beyond: it is cut off, and the row decides. This is a
+/// part of the disk format.
 pub const POSTING_LEXEME_MAX_BYTES: usize = 64;
 /// Longest key of an entry, which each of its postings repeats. Beyond: every search reads the row.
 /// This is a part of the disk format.

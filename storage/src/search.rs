@@ -5,8 +5,8 @@
 //! - the byte 0 and the code of a vector, or
 //! - the byte 1 and the sorted lexemes of a text, each followed by the byte 0.
 //!
-//! Apply derives a [`Kind::Posting`] from each lexeme. It can leave that for later. The row then has
-//! a [`Kind::Pending`] record, whose value is the entry that the postings still belong to.
+//! Apply derives a [`Kind::Posting`] from each lexeme. It can leave that for later. The row then
+//! has a [`Kind::Pending`] record, whose value is the entry that the postings still belong to.
 //! `docs/adr/0082-search-entries.md` has the reasons.
 
 use std::collections::BTreeSet;

@@ -126,8 +126,8 @@ pub fn counted_by(count: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the bytes that a [`COUNTED`] record counts for: its key, its stored value, and its files
-/// or postings. `value` lacks its version. The result must never change, because the counts are sums
-/// of it.
+/// or postings. `value` lacks its version. The result must never change, because the counts are
+/// sums of it.
 pub fn record_size(key: &[u8], value: &[u8]) -> u64 {
     if Kind::of(key) == Some(Kind::Search) {
         return search::size(key, value) as u64;

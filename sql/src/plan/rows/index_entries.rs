@@ -36,6 +36,26 @@ pub(in crate::plan) struct IndexedRow<'r> {
     pub key: &'r [u8],
 }
 
+impl IndexedRow<'_> {
+    /// Returns the primary key and the owner, by which an administrator can find the row.
+    pub fn described(&self, table: &Table) -> String {
+        let cells = iter::zip(&table.columns, self.values);
+        let key = cells.filter(|(column, _)| table.primary_key.contains(&column.id));
+        let names = key.clone().map(|(column, _)| column.name.as_str());
+        let row = match table.has_primary_key() {
+            true => format!(
+                "the row with {}",
+                key_detail(names, key.map(|(_, value)| value))
+            ),
+            false => "a row".to_owned(),
+        };
+        match self.owner {
+            Some(owner) => format!("in {row} of user \"{owner}\""),
+            None => format!("in {row}"),
+        }
+    }
+}
+
 /// An index whose expressions are compiled.
 pub(in crate::plan) struct PreparedIndex {
     /// The indexed values with their order.

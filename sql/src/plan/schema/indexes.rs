@@ -456,9 +456,17 @@ impl IndexBuilder<'_> {
             key: &row.key,
         });
         let indexed: Vec<IndexedRow<'_>> = indexed.collect();
-        Ok(self
-            .index
-            .whole_entries(self.table, self.number, &indexed)?)
+        let entries =
+            |rows: &[IndexedRow<'_>]| self.index.whole_entries(self.table, self.number, rows);
+        let mut found = entries(&indexed);
+        if let Err(error) = &mut found
+            && self.table.indexes[self.number].is_filled
+            && work::step(1).is_ok()
+            && let Some(row) = indexed.iter().find(|row| entries(&[**row]).is_err())
+        {
+            error.message = format!("{} ({})", error.message, row.described(self.table));
+        }
+        Ok(found?)
     }
 
     /// Returns true for an empty index of texts or vectors that can have entries. In a temporary

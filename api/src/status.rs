@@ -139,10 +139,6 @@ pub struct DiagnosisReport {
     /// out if this node has no provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider_tables: Option<Vec<ReadableTable>>,
-    /// The indexes of texts or vectors that queries do not use until `REINDEX INDEX` fills them,
-    /// with their names as SQL. Left out if there are none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unfilled_indexes: Vec<String>,
 }
 
 /// A table that all users can read.
@@ -168,7 +164,6 @@ impl From<Diagnosis> for DiagnosisReport {
             findings: diagnosis.findings,
             last_backup: diagnosis.last_backup,
             provider_tables: None,
-            unfilled_indexes: Vec::new(),
         }
     }
 }

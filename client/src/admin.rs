@@ -46,6 +46,13 @@ impl Client {
     /// Like [`Client::cluster_diagnosis`], with the tables that the users of identity providers can
     /// read.
     pub async fn cluster_diagnosis_report(&self) -> Result<Answer<DiagnosisReport>, Error> {
+        self.cluster_diagnosis_as().await
+    }
+
+    /// Like [`Client::cluster_diagnosis_report`], in a type that can have more fields.
+    pub async fn cluster_diagnosis_as<T: serde::de::DeserializeOwned>(
+        &self,
+    ) -> Result<Answer<T>, Error> {
         self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
             .await
     }

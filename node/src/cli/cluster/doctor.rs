@@ -3,10 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use client::api::status::ReadableTable;
 use client::{Client, Error};
 use service::findings::findings;
-use wire::cluster::{ClusterReport, Finding, Member};
+use wire::cluster::{ClusterReport, Diagnosis, Finding, Member, ReadableTable};
 
 use super::screen;
 use crate::cli::error::CliError;
@@ -88,7 +87,7 @@ async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
                     clocks";
         return vec![note.to_owned()];
     }
-    let report = match client.cluster_diagnosis_report().await {
+    let report = match client.cluster_diagnosis_as::<Diagnosis>().await {
         Ok(answer) => answer.body,
         Err(error) => return vec![format!("cannot tell whether there is a backup: {error}")],
     };

@@ -163,13 +163,23 @@ fn file_keys() -> Vec<(Vec<u8>, &'static str)> {
     ]
 }
 
+#[rustfmt::skip]
+fn search_keys() -> Vec<(Vec<u8>, &'static str)> {
+    let head = |kind| rows::index_owner_prefix(kind, 7, 3, Some("ann"));
+    vec![
+        (head(Kind::Search), "00013b000000070000000301616e6e0001"),
+        (head(Kind::Posting), "00013c000000070000000301616e6e0001"),
+        (head(Kind::Pending), "00013d000000070000000301616e6e0001"),
+    ]
+}
+
 fn version(index: u64, ordinal: u32) -> types::ids::Version {
     types::ids::Version { index, ordinal }
 }
 
 #[test]
 fn keys_of_the_state_are_frozen() {
-    let keys = [state_keys(), file_keys()].concat();
+    let keys = [state_keys(), file_keys(), search_keys()].concat();
     for (key, frozen) in &keys {
         assert_eq!(hex(key), *frozen);
     }

@@ -132,8 +132,7 @@ impl Files for Endpoint {
     async fn held(&self, request: Request<Done>) -> Result<Response<HeldResponse>, Status> {
         self.authenticator.check_member(request.metadata())?;
         let (dispatcher, _) = self.forwarded.get()?;
-        let since = dispatcher.files().shared.oldest_backup();
-        Ok(Response::new(HeldResponse { since }))
+        Ok(Response::new(dispatcher.files().held()))
     }
 
     async fn discard(&self, request: Request<DiscardRequest>) -> Result<Response<Done>, Status> {

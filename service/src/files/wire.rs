@@ -65,12 +65,15 @@ pub struct ProbeResponse {
     pub failure: Option<String>,
 }
 
-/// Tells the leader which objects a node's backups need.
+/// Tells the leader which objects a node and its backups need.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HeldResponse {
     /// The log index at which its oldest running backup began, if there is one.
     #[prost(uint64, optional, tag = "1")]
     pub since: Option<u64>,
+    /// The log index that it has applied.
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
 }
 
 /// A request or a response without fields.

@@ -92,8 +92,10 @@ async fn a_late_delete_of_a_former_leader_spares_the_new_copy_of_its_file() {
         .fail(Outage::Delays(&[Operation::Delete]));
     it.root.ok(RESET).await;
     let former = pause_leader(&mut it).await;
-    it.until_objects("a", 0).await;
+    let other = it.cluster.client().pinned_to((former + 1) % 3);
+    other.sql("CREATE NAMESPACE later").await.unwrap();
     it.cluster.nodes()[former].resume();
+    it.until_objects("a", 0).await;
     let set = set_files_to("a");
     let succeeds = async || (it.root.sql(&set).await.status == 200).then_some(());
     wait::until(&set, WAIT_MAX, succeeds).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster_tests::bucket::{CACHE_BYTES, Operation, Outage, set_files_to};
 use cluster_tests::{Cluster, sound, wait};
 
-use super::fixture::{FILE_BYTES, Fixture, SWEEP, UNDELETED, upload_as};
+use super::fixture::{FILE_BYTES, Fixture, RESET, SWEEP, UNDELETED, WAIT_MAX, upload_as};
 use crate::statements::files::{cell, path};
 
 /// Returns the uncompressed size of the parts of all backups, in whole files.
@@ -112,16 +112,65 @@ async fn a_restore_from_the_archived_log_needs_no_bucket() {
 }
 
 #[tokio::test]
-async fn a_recovered_cluster_keeps_the_objects() {
-    let mut it = Fixture::start(2, 0).await;
-    let objects = it.fill(0..3).await;
+#[ignore = "waits for the archive of the log"]
+async fn an_outage_of_the_bucket_does_not_stop_the_archive() {
+    let it = Fixture::start(1, 0).await;
+    let directory = it.cluster.directory().join("backups");
+    let target = format!("file://{}", directory.display());
+    it.cluster.duet_ok(&["backup", "--to", &target]).await;
+    let set = it.root.sql(&set_files_to("a")).await.index();
+    let follow = ["backup", "--to", &target, "--follow"];
+    let mut archiver = it.cluster.duet_command(&follow).spawn().unwrap();
+    wait::until_archived(&directory, set).await;
+    it.upload(0..3).await;
+    it.until_objects("a", 3).await;
+    it.until_moved(0).await;
+    it.bucket.endpoint.fail(Outage::Refuses);
+    let last = it.root.sql("INSERT INTO d.t (id) VALUES (3)").await.index();
+    wait::until_archived(&directory, last).await;
+    archiver.kill().await.unwrap();
+}
+
+/// Loses all nodes but the last, and makes that one a cluster.
+async fn recover_from_last(it: &mut Fixture) {
     it.cluster.kill_all();
-    it.cluster.forget(0);
+    while it.cluster.nodes().len() > 1 {
+        it.cluster.forget(0);
+    }
     let data_dir = it.cluster.nodes()[0].data_dir().display().to_string();
     let recover = ["cluster", "recover", "--data-dir", &data_dir, "--yes"];
     it.cluster.duet_ok(&recover).await;
     it.cluster.restart(&[0]).await;
     it.root = it.cluster.root().await;
+}
+
+#[tokio::test]
+async fn a_recovery_from_a_node_that_has_missed_a_move_keeps_the_files() {
+    let mut it = Fixture::start(3, 0).await;
+    it.fill(0..3).await;
+    it.cluster.nodes_mut()[2].kill9();
+    let client = it.cluster.client().pinned_to(0);
+    client.sql(RESET).await.unwrap();
+    wait::until("the files are home", WAIT_MAX, async || {
+        let mut undeleted = 0.0;
+        for node in 0..2 {
+            undeleted += it.cluster.metrics(node).await.get(UNDELETED);
+        }
+        (undeleted == 3.0).then_some(())
+    })
+    .await;
+    // The object of a removed file does not wait for the node.
+    client.sql("DELETE FROM d.t WHERE id = 2").await.unwrap();
+    it.until_objects("a", 2).await;
+    recover_from_last(&mut it).await;
+    it.assert_served(0..2).await;
+}
+
+#[tokio::test]
+async fn a_recovered_cluster_keeps_the_objects() {
+    let mut it = Fixture::start(2, 0).await;
+    let objects = it.fill(0..3).await;
+    recover_from_last(&mut it).await;
     assert!(it.has_location().await);
     it.upload(3..4).await;
     it.until_moved(0).await;

@@ -73,8 +73,8 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
     if !files_to.places.is_empty() {
         let place = files_to.place(files_to.current);
         eprintln!(
-            "- On this node, files_to is {}. If the cluster has changed it since, all files that \
-             have moved are lost, even old ones. In that case, restore a backup instead.",
+            "- On this node, files_to is {}. If this is a removed node or an old copy of one, and \
+             the files have moved since, they are lost. In that case, restore a backup instead.",
             place.map_or("not set", |place| place.url.as_str())
         );
     }

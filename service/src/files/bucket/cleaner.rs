@@ -14,7 +14,8 @@ use types::files_to::{FilesTo, PlaceNumber};
 use types::ids::{LogIndex, NodeId, Term};
 
 use super::shared::Task;
-use super::{Objects, object, steps, unavailable};
+use super::steps::{self, Unheld};
+use super::{Objects, object, unavailable};
 use crate::call::CallFailure;
 use crate::files::FileService;
 use crate::files::wire::{Done, HeldResponse};
@@ -22,7 +23,7 @@ use crate::limits::{
     BUCKET_FILES_IN_FLIGHT, BUCKET_HELD_MAX_MS, BUCKET_PAUSE_MAX_MS, BUCKET_WALK_FILES,
 };
 
-/// gRPC path of the question for a node's oldest backup.
+/// gRPC path of [`FileService::held`].
 const HELD: &str = "/duet.node.v1.Files/Held";
 
 /// A guard from [`FileService::hold`].
@@ -40,21 +41,32 @@ impl FileService {
         }
     }
 
-    /// Returns a log index such that no backup needs the garbage up to it. A backup that begins
-    /// after the question reads a later state.
-    async fn unheld(&self) -> LogIndex {
+    /// Returns how far this node and its backups have got.
+    pub(in crate::files) fn held(&self) -> HeldResponse {
+        HeldResponse {
+            since: self.shared.oldest_backup(),
+            applied: self.consensus.local_view().index,
+        }
+    }
+
+    /// Asks all members which garbage they need. A backup that begins after the question reads a
+    /// later state.
+    async fn unheld(&self) -> Unheld {
         let (raft, applied) = (self.consensus.raft(), self.consensus.local_view().index);
         let ask = |(node, rpc): (NodeId, String)| async move {
             if node == raft.node_id() {
-                return self.shared.oldest_backup();
+                return Some(self.held());
             }
             let peer = self.peer(node, &rpc).ok()?;
             let asked = peer.unary(HELD, Done {}, Duration::from_millis(BUCKET_HELD_MAX_MS));
-            let HeldResponse { since } = asked.await.ok()?;
-            since
+            asked.await.ok()
         };
         let held = futures::future::join_all(raft.member_addresses().into_iter().map(ask)).await;
-        held.into_iter().flatten().fold(applied, LogIndex::min)
+        let backups = held.iter().flatten().filter_map(|of| of.since);
+        let removed = backups.fold(applied, LogIndex::min);
+        let members = held.iter().map(|of| of.map_or(0, |of| of.applied));
+        let moved = members.fold(removed, LogIndex::min);
+        Unheld { removed, moved }
     }
 
     /// Tries once to delete all garbage.

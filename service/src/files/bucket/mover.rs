@@ -54,7 +54,9 @@ impl FileService {
         let (mut next, mut failed) = (Some(Kind::FileMove.prefix()), BTreeSet::new());
         let late = Arc::new(Semaphore::new(FILE_LATE_CHUNKS));
         while let Some(from) = next {
-            let mut page = self.read_in(term, |of| steps::moves(of, from)).await?;
+            let archived = self.consensus.raft().archived();
+            let page = self.read_in(term, move |state| steps::moves(state, from, archived));
+            let mut page = page.await?;
             next = page.next.take();
             let objects = match page.setting.current {
                 _ if page.items.is_empty() => continue,

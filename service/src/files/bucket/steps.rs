@@ -114,8 +114,13 @@ pub(crate) fn walk(state: &dyn Read) -> Result<Option<Envelope>> {
     Ok(edit.if_changed())
 }
 
-/// Returns the next moves to the current place.
-pub(super) fn moves(state: &dyn Read, from: Vec<u8>) -> Result<Page<Move>> {
+/// Returns the next moves to the current place. A file stays on the disks until the log is
+/// `archived` up to its record, so that an outage of the bucket does not stop the archive.
+pub(super) fn moves(
+    state: &dyn Read,
+    from: Vec<u8>,
+    archived: Option<LogIndex>,
+) -> Result<Page<Move>> {
     let (mut page, mut bytes) = (Page::new(state)?, 0);
     for (count, pair) in scan(state, Kind::FileMove, from).enumerate() {
         let (key, stored) = pair?;
@@ -127,7 +132,10 @@ pub(super) fn moves(state: &dyn Read, from: Vec<u8>) -> Result<Page<Move>> {
         if copy.place == page.setting.current {
             let key = keys::file(copy.file);
             let missing = || violation(format!("the file {} of a move is missing", copy.file));
-            let (_, record) = record(&key, &state.get(&key)?.ok_or_else(missing)?)?;
+            let (version, record) = record(&key, &state.get(&key)?.ok_or_else(missing)?)?;
+            if copy.place != HOME && archived.is_some_and(|last| last < version.index) {
+                continue;
+            }
             bytes += record.size;
             page.items.push(Move {
                 copy,
@@ -160,13 +168,27 @@ pub(super) fn finish(state: &dyn Read, page: &Page<Move>) -> Result<Option<Envel
     Ok(edit.if_changed())
 }
 
-/// Returns the next garbage that was listed up to the log index `until`.
-pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: LogIndex) -> Result<Page<Garbage>> {
+/// The log indexes up to which nobody needs the garbage.
+#[derive(Clone, Copy)]
+pub(super) struct Unheld {
+    /// For files that are removed. Only backups need these.
+    pub removed: LogIndex,
+    /// For files that have moved. A member that is behind knows only their earlier copies, and the
+    /// cluster may have to be recovered from it.
+    pub moved: LogIndex,
+}
+
+/// Returns the next garbage that nobody needs.
+pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: Unheld) -> Result<Page<Garbage>> {
     let (mut page, mut records) = (Page::new(state)?, scan(state, Kind::FileGarbage, from));
     for pair in records.by_ref().take(BUCKET_STEP_FILES) {
         let (key, stored) = pair?;
         let garbage = Garbage::of(&key, &stored)?;
-        if garbage.version.index <= until {
+        let last = match state.get(&keys::file(garbage.copy.file))? {
+            Some(_) => until.moved,
+            None => until.removed,
+        };
+        if garbage.version.index <= last {
             page.items.push(garbage);
         }
     }

@@ -7,7 +7,7 @@ use storage::{Batch, Read};
 use types::command::Envelope;
 use types::file::FileId;
 
-use super::steps::{self, Motion, Move, Page};
+use super::steps::{self, Motion, Move, Page, Unheld};
 use super::{object, place_in};
 use crate::check::tests::rich::Database;
 
@@ -22,7 +22,7 @@ const RESET: &str = "ALTER SYSTEM RESET files_to";
 
 /// Returns the first moves, as if their chunks had arrived.
 fn copied(state: &dyn Read) -> Page<Move> {
-    let mut page = steps::moves(state, Kind::FileMove.prefix()).unwrap();
+    let mut page = steps::moves(state, Kind::FileMove.prefix(), None).unwrap();
     for file in &mut page.items {
         file.arrived = file.record.chunk_names().count();
     }
@@ -36,8 +36,16 @@ pub(crate) fn finish(state: &dyn Read) -> Option<Envelope> {
 
 /// Plans the removal of the first garbage.
 pub(crate) fn forget(state: &dyn Read) -> Option<Envelope> {
-    let page = steps::garbage(state, Kind::FileGarbage.prefix(), u64::MAX);
+    let page = steps::garbage(
+        state,
+        Kind::FileGarbage.prefix(),
+        unheld(u64::MAX, u64::MAX),
+    );
     steps::forget(&page.unwrap().items)
+}
+
+fn unheld(removed: u64, moved: u64) -> Unheld {
+    Unheld { removed, moved }
 }
 
 fn plan(database: &Database, step: &str) -> Option<Envelope> {
@@ -79,7 +87,11 @@ fn after(script: &[&str]) -> Database {
 }
 
 fn garbage(database: &Database, until: u64) -> Vec<FileCopy> {
-    let page = steps::garbage(&*database.state(), Kind::FileGarbage.prefix(), until);
+    let page = steps::garbage(
+        &*database.state(),
+        Kind::FileGarbage.prefix(),
+        unheld(until, until),
+    );
     page.unwrap().items.iter().map(|of| of.copy).collect()
 }
 
@@ -207,6 +219,17 @@ fn a_backup_can_read_a_file_that_is_removed_after_it_began() {
     run(&mut database, &["purge"]);
     assert!(garbage(&database, began).is_empty() && readable(&database) == copy);
     assert_eq!(garbage(&database, database.index), copy);
+}
+
+#[test]
+fn a_member_that_is_behind_keeps_the_earlier_copy_only_while_its_file_exists() {
+    let mut database = after(&[A, UPLOAD, "finish", RESET, "walk"]);
+    let until = unheld(u64::MAX, database.index);
+    for (line, deleted) in [("finish", 0), ("purge", 1)] {
+        run(&mut database, &[line]);
+        let page = steps::garbage(&*database.state(), Kind::FileGarbage.prefix(), until);
+        assert_eq!(page.unwrap().items.len(), deleted, "{line}");
+    }
 }
 
 #[test]

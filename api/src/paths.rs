@@ -31,6 +31,8 @@ pub const TOPICS_LATEST_OFFSETS: &str = "/v1/api/topics/latest-offsets";
 pub const TABLE_STREAM: &str = "/v1/api/tables/{table}/stream";
 /// Streams several subscriptions to tables as server-sent events.
 pub const TABLES_STREAM: &str = "/v1/api/tables/stream";
+/// Runs the commits of several jobs, each on its own.
+pub const SQL_COMMITS: &str = "/v1/api/sql/commits";
 /// Adds rows to tables in memory.
 pub const TABLE_APPEND: &str = "/v1/api/tables/append";
 /// Follows the rows of tables over a WebSocket.

@@ -212,3 +212,8 @@ pub const WAKE_CONNECT_MAX_MS: u64 = 10_000;
 pub const WAKE_REQUEST_MAX_MS: u64 = 15 * 60_000;
 /// Maximum size of the response to a wake-up. Beyond: the node closes the connection.
 pub const WAKE_RESPONSE_MAX_BYTES: usize = 64 * 1024;
+
+/// Size of a request with several commits. Beyond: `BODY_TOO_LARGE`, and none runs.
+pub const COMMITS_BODY_MAX_BYTES: usize = 1024 * KIB;
+/// Size up to which the outcomes of commits are sent together. Beyond: another chunk begins.
+pub const COMMITS_CHUNK_BYTES: usize = 16 * KIB;

@@ -315,6 +315,8 @@ pub const FORWARD_PART_BYTES: usize = MIB;
 /// user can have at most half of them, and fewer while others have some. Beyond: 429
 /// `RATE_LIMIT_EXCEEDED`.
 pub const REQUESTS_IN_FLIGHT_MAX: usize = 16_384;
+/// Commits of a worker that travel in one request. Beyond: `INVALID_INPUT`, and none runs.
+pub const COMMITS_MAX: usize = 256;
 /// HTTP requests without a known user, such as logins, that one node serves at the same time. They
 /// are counted separately. One address can have at most half of them. Beyond: the same errors as
 /// for [`REQUESTS_IN_FLIGHT_MAX`].

@@ -60,6 +60,26 @@ pub struct SqlRequest {
     pub column_types: Option<Param>,
 }
 
+/// Body of `POST /v1/api/sql/commits`.
+#[derive(Debug, Deserialize, ToSchema)]
+pub struct CommitsRequest {
+    /// From 1 to 256 commits, which run at the same time.
+    pub commits: Vec<Commit>,
+}
+
+/// A request of `POST /v1/api/sql` that travels with others.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Commit {
+    /// Its header `Idempotency-Key`.
+    pub idempotency_key: String,
+    /// Its header `traceparent`.
+    pub traceparent: Option<String>,
+    /// Its body.
+    #[schema(value_type = SqlRequest)]
+    pub request: Box<RawValue>,
+}
+
 /// One statement of a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SqlStatement {

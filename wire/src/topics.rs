@@ -217,6 +217,10 @@ pub struct Delivery {
     /// With a group: number of deliveries of this message, including this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
+    /// With a group: false if no step, wait or signal is stored for this message, so that a worker
+    /// need not run SHOW STEPS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_steps: Option<bool>,
     /// Log index of the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,

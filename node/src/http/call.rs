@@ -9,11 +9,11 @@ use axum::response::Response;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use service::call::{Call, Reply, new_request};
 use service::deadline::Deadline;
-use service::handler::Handler;
+use service::handler::{Handler, OpensStream};
 use service::operation::{ErrorShape, Operation};
 use service::session::ClientSession;
 use service::slots::Slot;
-use service::sql::Sql;
+use service::sql::{Commits, Sql};
 use types::limits::{
     AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
     IDEMPOTENCY_KEY_MAX_BYTES, SQL_BODY_MAX_BYTES,
@@ -243,6 +243,9 @@ pub async fn read_body(
 ) -> Result<Bytes> {
     let (most, read_max_ms) = match incoming.operation.error_shape() {
         ErrorShape::Auth => (AUTH_BODY_MAX_BYTES, limits::AUTH_BODY_READ_MAX_MS),
+        ErrorShape::Sql if incoming.operation == Commits::OPERATION => {
+            (limits::COMMITS_BODY_MAX_BYTES, limits::BODY_READ_MAX_MS)
+        }
         ErrorShape::Sql => (SQL_BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
         ErrorShape::Plain => (BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
     };

@@ -63,6 +63,11 @@ impl Front {
         &self.0.admission
     }
 
+    /// Returns the counters of requests.
+    pub fn counters(&self) -> &Metrics {
+        &self.0.metrics
+    }
+
     /// Starts to serve requests and all metrics.
     pub fn open(&self, edge: Edge, scrape: Scrape) {
         self.0.scrape.get_or_init(|| scrape);

@@ -2,6 +2,7 @@
 
 mod backup;
 mod call;
+mod commits;
 mod console;
 mod cors;
 mod delivery;

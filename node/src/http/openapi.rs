@@ -5,11 +5,11 @@
 
 use service::backup::BACKUP;
 use service::files::DOWNLOAD;
-use service::handler::{Handler, Schemas, schemas};
+use service::handler::{Handler, OpensStream, Schemas, schemas};
 use service::live::{FOLLOW_ROWS, FOLLOW_TABLES, TablesStreamRequest};
 use service::operation::{Access, BodyFrom, ErrorShape, Method, Operation, Retry, Route};
 use service::operations::{self, Entry};
-use service::sql::Sql;
+use service::sql::{Commits, Sql};
 use service::topics::STREAM;
 use types::limits;
 use utoipa::openapi::header::{Header, HeaderBuilder};
@@ -25,7 +25,7 @@ use wire::cluster::{HealthResponse, ReadyResponse};
 use wire::error::{AuthErrorBody, TopicErrorBody};
 use wire::headers::{self, Consistency};
 use wire::paths;
-use wire::sql::{RowFormat, SqlResponse};
+use wire::sql::{CommitsRequest, RowFormat, SqlResponse};
 
 /// Returns the document.
 pub fn document() -> OpenApi {
@@ -34,6 +34,7 @@ pub fn document() -> OpenApi {
     routes.add_stream();
     routes.add_table_stream();
     routes.add_tables_stream();
+    routes.add_commits();
     routes.add_backup();
     routes.add_download();
     routes.add_own();
@@ -142,14 +143,29 @@ impl Routes {
         let events = "The events of each subscription, as in the stream of one table. Their data \
                       also has `subscription`, its position in the request. An `error` with this \
                       field ends only that subscription, and one without it ends the stream.";
-        for route in FOLLOW_TABLES.routes {
-            let request = self.content(schemas::<TablesStreamRequest>());
-            let body = RequestBodyBuilder::new()
-                .content("application/json", request)
-                .required(Some(Required::True));
+        let request = schemas::<TablesStreamRequest>();
+        self.add_posted(FOLLOW_TABLES, request, (events, "text/event-stream"));
+    }
+
+    /// Adds the commits that travel together, whose response is not JSON.
+    fn add_commits(&mut self) {
+        let lines = "One line for each commit, as soon as it has ended. It has the position of the \
+                     `commit`, and the `status` and `response` of `POST /v1/api/sql`, with its \
+                     headers as `index` and `retry_after`.";
+        let response = (lines, RowFormat::Ndjson.media_type());
+        self.add_posted(Commits::OPERATION, schemas::<CommitsRequest>(), response);
+    }
+
+    /// Adds an operation whose request is JSON, and whose response is text.
+    fn add_posted(&mut self, operation: &Operation, request: Schemas, (about, kind): (&str, &str)) {
+        let body = RequestBodyBuilder::new()
+            .content("application/json", self.content(request))
+            .required(Some(Required::True))
+            .build();
+        for route in operation.routes {
             let described = self
-                .describe(FOLLOW_TABLES, route, text(events, "text/event-stream"))
-                .request_body(Some(body.build()));
+                .describe(operation, route, text(about, kind))
+                .request_body(Some(body.clone()));
             self.paths
                 .add_path_operation(route.path, vec![HttpMethod::Post], described);
         }

@@ -43,6 +43,7 @@ pub fn router(front: Front, origins: Origins) -> Router {
     );
     let several = post(super::table_stream::several);
     routes = route(routes, paths::TABLES_STREAM, several);
+    routes = route(routes, paths::SQL_COMMITS, post(super::commits::commits));
     let socket = get(super::socket::upgrade).layer(axum::Extension(origins.clone()));
     routes = routes.route(paths::SOCKET, socket);
     routes = route(routes, paths::CLUSTER_BACKUP, get(super::backup::backup));

@@ -17,6 +17,7 @@ mod advisory;
 mod allow_list;
 mod append;
 mod batch;
+mod commits;
 mod consume;
 mod context;
 mod describe;
@@ -74,6 +75,7 @@ use crate::limits::RESULTS_MAX_BYTES;
 use crate::memory::{Pool, Responses};
 
 pub use self::append::Append;
+pub use self::commits::Commits;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sql::values::wire_types;
 use sql::{Failure, Permissions, ResultColumn};
+use storage::keys::steps;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
@@ -45,6 +46,10 @@ impl TopicService {
                 && self.shows_types(reading, user, fetched.message()?.table_id, &mut shown)?
             {
                 delivery.schema = schemas.position(&mut renderer, &fetched.message()?)?;
+            }
+            if let Some(group) = &reading.group {
+                let head = steps::head(reading.topic.id, group, reading.partition, fetched.offset);
+                delivery.has_steps = Some(reading.view.state.get(&head)?.is_some());
             }
             Ok(delivery)
         };
@@ -155,6 +160,7 @@ fn rendered(
             RowOp::Delete => Op::Delete,
         },
         deliveries: Some(fetched.deliveries).filter(|n| *n > 0),
+        has_steps: None,
         index: Some(message.version.index),
         dead_letter: dead_letter(&message)?,
         writer: Some(notes.writer).filter(|writer| !writer.is_empty()),

@@ -7,6 +7,7 @@ mod definitions;
 mod large_jobs;
 mod losses;
 mod schedules;
+mod shared_commits;
 mod sources;
 mod wake_ups;
 

@@ -12,8 +12,10 @@ from pathlib import Path
 from subprocess import PIPE, Popen
 from typing import Any
 
+import httpx
+
 from duetdb import Client
-from harness import PASSWORD, ROOT, WAIT, fault, group, until
+from harness import PASSWORD, ROOT, URLS, WAIT, fault, group, until
 
 USERS = ["ann", "bob"]
 
@@ -30,6 +32,13 @@ class Kills:
 
 def client_of(name: str, ns: str) -> Client:
     return Client(user=name, password=PASSWORD, namespace=ns)
+
+
+def shared_requests() -> int:
+    """Returns the number of requests with several commits that the nodes got since their starts."""
+    name = 'duet_http_request_duration_seconds_count{operation="commits"'
+    lines = "".join(httpx.get(f"{url}/metrics", timeout=WAIT).text for url in URLS).splitlines()
+    return sum(int(line.split()[-1]) for line in lines if line.startswith(name))
 
 
 def run_with_kills(
@@ -71,6 +80,8 @@ def run_with_kills(
             workers[at] = Popen(commands[at], stdout=PIPE, env=environment)
         for worker in workers:
             assert worker.stdout.readline()
+        # The run must cover commits that travel together.
+        print(until(shared_requests), "requests with several commits")
         stop.set()
         results = {name: asked.result(WAIT) for name, asked in asking.items()}
         until(lambda: group(root, ns)["lag"] == 0)

@@ -44,7 +44,7 @@ async def in_a_task(job: AsyncJob) -> str | None:
     return write_total(job, await job.join(children))
 
 
-options = {"concurrency": 4, "lease_seconds": 2}
+options = {"concurrency": 8, "lease_seconds": 2}
 if kind == "asyncio":
     db = AsyncClient(namespace=namespace)
     asyncio.run(db.worker("questions", "agent", in_a_task, **options).run())

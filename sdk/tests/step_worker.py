@@ -59,7 +59,7 @@ async def in_a_task(job: AsyncJob) -> None:
     run.write(STEPS + 1, result)
 
 
-options = {"concurrency": 2, "lease_seconds": 2}
+options = {"concurrency": 8, "lease_seconds": 2}
 if kind == "asyncio":
     db = AsyncClient(namespace=namespace)
     asyncio.run(db.worker("questions", "agent", in_a_task, **options).run())

@@ -12,15 +12,15 @@ HERE = Path(__file__).parent
 
 
 def ask(db, stop):
-    """Keeps 12 prompts waiting, and follows the answers. Returns all prompts and the last rows."""
+    """Keeps 24 prompts waiting, and follows the answers. Returns all prompts and the last rows."""
     asked, states = [], db.live("messages")
     for rows in states:
         waiting = len(asked) - sum(row["author"] == "agent" for row in rows)
         if stop.is_set() and waiting == 0:
             return asked, rows
-        for _ in range(0 if stop.is_set() else 12 - waiting):
+        for _ in range(0 if stop.is_set() else 24 - waiting):
             asked.append(f"prompt {len(asked)}")
-            db.sql(ASK, [f"chat {len(asked) % 8}", asked[-1]])
+            db.sql(ASK, [f"chat {len(asked) % 16}", asked[-1]])
 
 
 def test_every_prompt_has_exactly_one_answer(root, ns):

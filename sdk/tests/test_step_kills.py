@@ -23,7 +23,7 @@ KILLS = {
     "many": Kills(workers=50, leaders=5, lines_max=30),
 }
 BEFORE_SIGNAL, LAST = 7, 11
-OPEN_JOBS = 6
+OPEN_JOBS = 16
 WORKER = Path(__file__).with_name("step_worker.py")
 
 

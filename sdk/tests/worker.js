@@ -18,4 +18,4 @@ async function answer(job) {
 }
 
 const db = new Client(undefined, { namespace: process.argv[2] });
-await db.worker("questions", "agent", answer, { concurrency: 2, leaseSeconds: 2 }).run();
+await db.worker("questions", "agent", answer, { concurrency: 8, leaseSeconds: 2 }).run();

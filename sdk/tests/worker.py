@@ -30,7 +30,7 @@ async def answer(job):
     reply(job, await job.stream(model(), "tokens"))
 
 
-options = {"concurrency": 2, "lease_seconds": 2}
+options = {"concurrency": 8, "lease_seconds": 2}
 if kind == "asyncio":
     db = AsyncClient(namespace=namespace)
     asyncio.run(db.worker("questions", "agent", answer, **options).run())

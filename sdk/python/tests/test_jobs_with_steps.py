@@ -18,7 +18,7 @@ def work(db, handler):
     db.worker("questions", "agent", handler).run_until_idle()
 
 
-def work_async(ns, handler, intercept=None):
+def work_async(ns, handler, intercept=None, **options):
     """Runs a worker until it is idle. `intercept(body, send)` replaces each request."""
 
     async def main():
@@ -26,8 +26,8 @@ def work_async(ns, handler, intercept=None):
             if intercept:
                 pool = db._api.transport._pool
                 send = pool.send
-                pool.send = lambda request: intercept(request.read(), partial(send, request))
-            await db.worker("questions", "agent", handler).run_until_idle()
+                pool.send = lambda sent, read: intercept(sent.read(), partial(send, sent, read))
+            await db.worker("questions", "agent", handler, **options).run_until_idle()
 
     asyncio.run(main())
 
@@ -244,7 +244,8 @@ def test_lost_responses_repeat_no_child(root, alice, ns, caplog):
         job.write(REPLY, ["".join(results)])
 
     alice.sql(ASK, ["a"])
-    work_async(ns, answer, lose_once)
+    # Each commit has a request of its own.
+    work_async(ns, answer, lose_once, concurrency=1)
     assert (answers(alice), len(lost), reports(caplog)) == (["x", "xy", "y"], 4, [])
 
 

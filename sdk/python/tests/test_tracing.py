@@ -23,12 +23,12 @@ def sent(monkeypatch):
     """
     requests, send = [], Pool.send
 
-    async def record(pool, request):
+    async def record(pool, request, read):
         header, active = request.headers.get("traceparent"), trace.get_current_span()
         if not request.url.path.endswith("/login"):
             assert header == (traceparent(active) if active.get_span_context().is_valid else None)
         requests.append((request.url.path, request.read().decode(), header))
-        return await send(pool, request)
+        return await send(pool, request, read)
 
     monkeypatch.setattr(Pool, "send", record)
     return requests

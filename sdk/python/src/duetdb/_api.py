@@ -1,18 +1,21 @@
 """The routes for SQL and files, which clients, workers and streams share."""
 
+import asyncio
+import secrets
 import time
-import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
+from weakref import WeakValueDictionary
 
 from ._credentials import Bearer
 from ._errors import NotFound, PermissionDenied
 from ._json import dumps
+from ._request import Request
 from ._sql import Result, Statement, qualified, statement
-from ._transport import Request, Transport
+from ._transport import Transport
 from ._values import Decoder, File, Upload, Vectors, decoder, labelled
 
 _SQL = "/v1/api/sql"
@@ -22,7 +25,17 @@ _COLUMNS_KEPT_SECONDS = 10
 
 def new_key() -> dict[str, str]:
     """Returns the header with which a write takes effect once, however often it is sent."""
-    return {"Idempotency-Key": str(uuid.uuid4())}
+    return {"Idempotency-Key": secrets.token_hex(16)}
+
+
+class _Lookup:
+    """The queries for the columns of one table, of which one at a time is in flight."""
+
+    def __init__(self) -> None:
+        #: The number of the latest query that has begun, and of the one that has given `columns`.
+        self.begun = self.answered = 0
+        self.columns: dict[str, Decoder] = {}
+        self.in_flight: asyncio.Event | None = None
 
 
 class Api:
@@ -33,6 +46,7 @@ class Api:
         self.vectors = vectors
         self._namespace = namespace
         self._columns: dict[str, tuple[float, dict[str, Decoder]]] = {}
+        self._lookups = WeakValueDictionary[tuple[str, Bearer | None], _Lookup]()
 
     def name(self, name: str) -> str:
         """Returns the name of a table or topic with its namespace."""
@@ -50,10 +64,10 @@ class Api:
             members = [body.members()]
         else:
             members = [b'"statements":[{%b}]' % b"},{".join(each.members() for each in body)]
-        if self._namespace:
-            fields = {**(fields or {}), "namespace_id": self._namespace}
         if fields:
             members.append(dumps(fields)[1:-1].encode())
+        if self._namespace:
+            members.append(b'"namespace_id": ' + dumps(self._namespace).encode())
         return Request("POST", _SQL, {"content": b"{%b}" % b",".join(members)}, headers, **options)
 
     @contextmanager
@@ -95,7 +109,26 @@ class Api:
         parts = [*self.name(table).split(".", 1), file.sub, file.id]
         return "/v1/files/" + "/".join(quote(part, safe="") for part in parts)
 
-    async def columns(
+    async def stream_columns(self, table: str, bearer: Bearer | None) -> dict[str, Decoder]:
+        """Returns the decoders for a stream. Streams that open together share a query."""
+        lookup = self._lookups.setdefault((table, bearer), _Lookup())
+        # A query that has begun already may have missed a change of the table.
+        outdated = lookup.begun
+        while lookup.answered <= outdated:
+            if lookup.in_flight:
+                await lookup.in_flight.wait()
+                continue
+            lookup.begun += 1
+            lookup.in_flight = asyncio.Event()
+            try:
+                lookup.columns = await self._read_columns(table, bearer=bearer)
+                lookup.answered = lookup.begun
+            finally:
+                lookup.in_flight.set()
+                lookup.in_flight = None
+        return lookup.columns
+
+    async def _read_columns(
         self, table: str, *, in_payload: bool = False, bearer: Bearer | None = None
     ) -> dict[str, Decoder]:
         """Returns the decoder of each column of a table, for a stream or a worker."""
@@ -112,7 +145,7 @@ class Api:
         until, known = self._columns.get(table, (0.0, {}))
         if time.monotonic() >= until or not known.keys() >= set(names):
             try:
-                known = await self.columns(table, in_payload=True)
+                known = await self._read_columns(table, in_payload=True)
             except (NotFound, PermissionDenied):
                 return {}
             self._columns[table] = (time.monotonic() + _COLUMNS_KEPT_SECONDS, known)

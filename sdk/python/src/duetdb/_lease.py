@@ -16,10 +16,11 @@ from typing import Any, TypeVar
 from ._api import Api, new_key
 from ._children import ChildFailed
 from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, causes, describe, is_transient
+from ._request import Request
 from ._sql import Statement, literal, qualified, statement
 from ._tracing import WorkSpan
 from ._transaction import AsyncTransaction
-from ._transport import Request, backoff
+from ._transport import backoff
 from ._values import Row
 from ._writes import Writes
 
@@ -67,6 +68,7 @@ class Lease:
         #: The span of the run, once it has begun.
         self.span = WorkSpan()
         self._group = group
+        self._target = f"{qualified(self.message['topic_id'])} GROUP {literal(group)}"
         self._seconds = seconds
         self._extended_at = time.monotonic()
         # A node that hangs must not use up the lease, so leave time to try another one.
@@ -199,7 +201,7 @@ class Lease:
 
     async def _commit_step(self, step: Statement, writes: Writes) -> None:
         if request := self._commit_request(writes, step, {}):
-            await self._fenced(partial(self.api.transport.send, request))
+            await self._fenced(partial(self.api.transport.json, request))
         else:
             await self._fenced(lambda: self._commit_in_transaction(writes, step))
         self.has_progressed = True
@@ -288,7 +290,8 @@ class Lease:
         chunks = list(islice(writes.chunks([], [own]), 2))
         if len(chunks) > 1:
             return None
-        return self.api.request(chunks[0].statements, new_key(), fields, is_background=True)
+        body = chunks[0].statements
+        return self.api.request(body, new_key(), fields, is_background=True, may_share=True)
 
     async def _commit_in_transaction(self, writes: Writes, own: Statement) -> None:
         async with AsyncTransaction(self.api, is_background=True) as transaction:
@@ -389,8 +392,7 @@ class Lease:
         return failures > 0
 
     def _own(self, verb: str, rest: str = "", *params: object) -> Statement:
-        topic, group = qualified(self.message["topic_id"]), literal(self._group)
-        return statement(f"{verb} {topic} GROUP {group} LEASE $1{rest}", [self.id, *params])
+        return statement(f"{verb} {self._target} LEASE $1{rest}", [self.id, *params])
 
     def _request(self, route: str, fields: dict[str, Any], headers: dict[str, str]) -> Request:
         path, content = f"/v1/api/topics/{route}", {"json": self.fence() | fields}

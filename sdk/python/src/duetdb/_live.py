@@ -13,8 +13,9 @@ from httpx_sse import EventSource
 from ._api import Api
 from ._errors import Error, from_body
 from ._json import loads
+from ._request import Request
 from ._sql import equalities
-from ._transport import Request, backoff
+from ._transport import backoff
 from ._values import Row, decode_row
 
 Kind = Literal["row", "ready", "insert", "update", "delete", "reset"]
@@ -116,7 +117,7 @@ def _parameters(query: Query) -> dict[str, str]:
 async def _connection(api: Api, table: str, request: Request) -> AsyncGenerator[Change, None]:
     """Yields the events of one connection."""
     async with aclosing(await api.transport.send(request)) as response:
-        columns = await api.columns(table, bearer=request.bearer)
+        columns = await api.stream_columns(table, request.bearer)
         async for event in EventSource(response).aiter_sse():
             if event.event == "error":
                 error = from_body(event.json())
@@ -124,7 +125,7 @@ async def _connection(api: Api, table: str, request: Request) -> AsyncGenerator[
                     return
                 raise error
             if event.event == "reset":
-                columns = await api.columns(table, bearer=request.bearer)
+                columns = await api.stream_columns(table, request.bearer)
                 yield Change("reset")
             elif event.event == "ready":
                 yield Change("ready", position=event.id)

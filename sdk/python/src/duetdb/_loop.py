@@ -39,18 +39,29 @@ if hasattr(os, "register_at_fork"):
 
 def wait(work: Awaitable[T], *, for_signals: bool = False) -> T:
     """Blocks until the work has ended. KeyboardInterrupt cancels it."""
+    # Each step and each change passes here. A lock costs much less than two chained futures.
+    loop, running = background.loop(), threading.Lock()
+    running.acquire()
+    tasks: list[asyncio.Task[T]] = []
 
     async def run() -> T:
         return await work
 
-    future = asyncio.run_coroutine_threadsafe(run(), background.loop())
+    def start() -> None:
+        tasks.append(loop.create_task(run()))
+        tasks[0].add_done_callback(lambda _: running.release())
+
     try:
+        loop.call_soon_threadsafe(start)
         # A signal that another thread receives does not wake this one, which has to handle it.
-        while for_signals and not future.done():
-            concurrent.futures.wait([future], _SIGNAL_CHECK_SECONDS)
-        return future.result()
-    finally:
-        future.cancel()
+        while not running.acquire(timeout=_SIGNAL_CHECK_SECONDS if for_signals else -1):
+            pass
+    except BaseException:
+        loop.call_soon_threadsafe(lambda: tasks and tasks[0].cancel())
+        raise
+    if tasks[0].cancelled():
+        raise concurrent.futures.CancelledError
+    return tasks[0].result()
 
 
 async def in_thread(function: Callable[[], T], name: str, *, outlasts_cancel: bool = False) -> T:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from ._api import Api
 from ._errors import Error, RetryLater
 from ._lease import Lease, worker_name
-from ._transport import Request
+from ._request import Request
 
 # A stopping worker waits for its polls, because a cancelled one may have leased a message.
 _POLL_SECONDS = 2

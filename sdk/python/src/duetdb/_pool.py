@@ -2,7 +2,8 @@
 
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
 
 import httpx
 
@@ -26,8 +27,12 @@ class Pool:
         self._closed_at = 0.0
         self._is_closed = False
 
-    async def send(self, request: httpx.Request) -> httpx.Response:
-        """Returns the response with its body."""
+    async def send(
+        self,
+        request: httpx.Request,
+        read: Callable[[httpx.Response], Awaitable[None]] | None = None,
+    ) -> httpx.Response:
+        """Returns the response with its body, unless `read` has consumed that."""
         oldest = max(self._closed_at, time.monotonic() - _IDLE_SECONDS)
         while self._idle and (len(self._idle) > _IDLE_MAX or self._idle[0][0] < oldest):
             _, client = self._idle.popleft()
@@ -38,7 +43,10 @@ class Pool:
         client = self._idle.pop()[1] if self._idle else self._new_client()
         self._clients.add(client)
         try:
-            response = await client.send(request)
+            response = await client.send(request, stream=read is not None)
+            if read:
+                async with aclosing(response):
+                    await read(response)
             if response.headers.get("connection") == "close":
                 self._closed_at = time.monotonic()
             return response

@@ -5,9 +5,10 @@ import time
 
 from ._errors import from_body, is_transient
 from ._lease import Lease
+from ._request import Request
 from ._tokens import PAUSE_SECONDS, Numbers, Target, TokenWriter, Write
 from ._tracing import untraced
-from ._transport import Request, Transport
+from ._transport import Transport
 
 _APPEND = "/v1/api/tables/append"
 # A request ends with the write that reaches one of these. So it has fewer than 500 writes and

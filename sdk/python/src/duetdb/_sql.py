@@ -29,7 +29,8 @@ class Statement(NamedTuple):
             return sql
         if self.json_params:
             sql += b',"json_params":' + self.json_params
-        return b'%b,"params":%b,"param_types":%b' % (sql, self.params, dumps(self.types).encode())
+        types = ", ".join([f'"{each}"' if each else "null" for each in self.types])
+        return b'%b,"params":%b,"param_types":[%b]' % (sql, self.params, types.encode())
 
 
 class Result(list[Row]):
@@ -60,7 +61,7 @@ def statement(sql: str, params: Params = (), as_user: str | None = None) -> Stat
     params = [] if params is None else list(params)
     if as_user is not None:
         user = f"${len(params) + 1}"
-        if re.search(rf"\{user}\b", sql):
+        if user in sql and re.search(rf"\{user}\b", sql):
             # The statement lacks this parameter, and must not get the user's name for it.
             user = literal(as_user)
         else:
@@ -71,8 +72,11 @@ def statement(sql: str, params: Params = (), as_user: str | None = None) -> Stat
     if not params:
         return Statement(text)
     values, types = zip(*map(encode, params), strict=True)
-    encoded = (utf8(value, f"the parameter ${at + 1}") for at, value in enumerate(values))
-    array = b"[%b]" % b",".join(encoded)
+    try:
+        array = f"[{','.join(values)}]".encode()
+    except UnicodeEncodeError:
+        encoded = (utf8(value, f"the parameter ${at + 1}") for at, value in enumerate(values))
+        array = b"[%b]" % b",".join(encoded)
     forms = [json_form(each) for each in params]
     return Statement(text, array, types, utf8(dumps(forms), "a parameter") if any(forms) else b"")
 

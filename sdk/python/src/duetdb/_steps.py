@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from itertools import chain, count
+from itertools import count
 from numbers import Real
 from typing import Any, NamedTuple
 
@@ -87,7 +87,8 @@ class Steps:
         self._reads = 0
         # The finished records by their names, once those of earlier runs are read.
         self._stored: dict[str, Row] = {}
-        self._has_read = False
+        # Older nodes do not say whether there are any.
+        self._has_read = lease.message.get("has_steps") is False
         self._earlier_names: set[str] = set()
         # The waits at which an earlier run has ended, and which this one has not called.
         self._skipped: list[str] = []
@@ -168,8 +169,11 @@ class Steps:
                 _close(step)
                 step.writes.discard()
                 running.discard(step)
-                self._loop.call_soon_threadsafe(self._step_ended.set)
-                self._loop.call_soon_threadsafe(self._order.changed.set)
+                # Waking the loop is a system call. A later waiter sees that the step has ended.
+                if self._has_handler_failed:
+                    self._loop.call_soon_threadsafe(self._step_ended.set)
+                if not self._order.is_empty:
+                    self._loop.call_soon_threadsafe(self._order.changed.set)
                 _current.reset(outside)
 
     @contextmanager
@@ -186,6 +190,18 @@ class Steps:
             raise
         finally:
             span.end()
+
+    def can_begin(self, step: Step) -> bool:
+        """Returns true if `find` would return None at once, so that a thread need not call it."""
+        # A WAIT takes the lock before it looks for running steps, and closes the job before it
+        # frees the lock. A stop may still be on its way to the event loop.
+        return self._has_read and not (
+            step.name in self._stored
+            or self._woken_by
+            or self.stops_between
+            or self._order.requests.locked()
+            or self._lease.is_interrupted
+        )
 
     async def find(self, step: Step) -> Row | None:
         """Returns the record of a step, or None if its function is to be called.
@@ -418,8 +434,9 @@ class Steps:
     def _take_name(self, name: str) -> str:
         """Returns the first free one of `name`, `name#2` and so on."""
         with self._names_lock:
-            names = chain([name], (f"{name}#{n}" for n in count(2)))
-            free = next(each for each in names if each not in self._names)
+            free, numbers = name, count(2)
+            while free in self._names:
+                free = f"{name}#{next(numbers)}"
             self._names.add(free)
         return free
 

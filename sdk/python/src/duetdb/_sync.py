@@ -37,9 +37,13 @@ T = TypeVar("T")
 
 
 def _blocking(items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    # A generator that begins outside of the loop would be closed without one when Python exits.
+    async def next_item() -> T:
+        return await anext(items)
+
     try:
         while True:
-            yield wait(anext(items))
+            yield wait(next_item())
     except StopAsyncIteration:
         return
     except GeneratorExit:
@@ -107,7 +111,7 @@ class Job(Message):
         of a cancelled job raises Cancelled.
         """
         with self._steps.running(name, function) as step:
-            if record := wait(self._steps.find(step)):
+            if not self._steps.can_begin(step) and (record := wait(self._steps.find(step))):
                 return record["result"]
             with self._steps.traced(step):
                 return wait(self._steps.store(step, function()))

@@ -8,8 +8,8 @@ from ._api import Api
 from ._credentials import Bearer
 from ._errors import Error, WriteConflict
 from ._options import check_values
+from ._request import Request
 from ._sql import Params, Result, Statement, statement
-from ._transport import Request
 from ._values import Upload
 
 # The COMMIT of a job can have 1 GiB, and starting again costs more than waiting.

@@ -5,14 +5,14 @@ import logging
 import random
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from http.cookiejar import CookieJar
 from ssl import SSLContext
-from typing import Any, Literal, cast
+from typing import Any, cast
 
 import httpx
 
+from ._commits import Body, Commits
 from ._credentials import ISSUER, Bearer, Credentials, Token, TokenFailure, User, another_user
 from ._errors import (
     AuthenticationError,
@@ -25,7 +25,8 @@ from ._errors import (
 from ._json import loads
 from ._nodes import Interrupted, Node, Nodes, WatchedStream
 from ._pool import Pool
-from ._tracing import active_traceparent
+from ._request import Request
+from ._sockets import use_asyncio_streams
 
 log = logging.getLogger("duetdb")
 
@@ -43,34 +44,7 @@ _NOBODY: User = ("", "nobody")
 _STARTS_MAX = 2
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
-
-@dataclass
-class Request:
-    """A request that is not bound to a node."""
-
-    method: str
-    path: str
-    #: Arguments for httpx, such as `json` or `params`.
-    content: dict[str, Any] = field(default_factory=dict)
-    headers: dict[str, str] = field(default_factory=dict)
-    #: After which failures it is sent again. A conflict ends an open transaction.
-    repeat: Literal["always", "unless_conflict", "if_not_sent"] = "always"
-    #: The deadline of one attempt, and the time for retries. None stands for the client's.
-    timeout: float | None = None
-    retry_for: float | None = None
-    #: If set, the body is left unread, and may be silent for this many seconds.
-    stream_silence: float | None = None
-    needs_token: bool = True
-    #: True for workers and streams, to which a failure of the token function is an outage.
-    is_background: bool = False
-    #: True for the tokens of answers, which must not wait behind other requests.
-    is_urgent: bool = False
-    #: The token that it was last sent with. If it begins with one, it keeps that token's user.
-    bearer: Bearer | None = None
-    #: Becomes true when an attempt fails that may have taken effect.
-    is_in_doubt: bool = False
-    #: The W3C header of the span that it is sent for.
-    traceparent: str | None = field(default_factory=active_traceparent)
+_parsed_url = lru_cache(maxsize=128)(httpx.URL)
 
 
 def backoff(failures: int) -> float:
@@ -102,9 +76,11 @@ class Transport:
         # A load balancer may choose the node by a cookie.
         new_client = partial(httpx.AsyncClient, limits=limits, verify=ssl, cookies=CookieJar())
         self._http = new_client()
+        use_asyncio_streams(self._http)
         self._pool = Pool(new_client)
         self._starts = asyncio.Semaphore(_STARTS_MAX)
         self._nodes = Nodes(urls, self._http)
+        self._commits = Commits(self._attempt)
 
     @property
     def url(self) -> str:
@@ -124,11 +100,16 @@ class Transport:
 
     async def json(self, request: Request) -> Any:
         """Returns the body of a successful response."""
-        return _body(await self.send(request))
+        response = await self._send(request)
+        return _body(response) if isinstance(response, httpx.Response) else response
 
     async def send(self, request: Request) -> httpx.Response:
-        """Returns the first successful response, or raises the last error."""
-        if request.is_background and not request.is_urgent:
+        """Returns the first successful response, or raises the last error. Commits use `json`."""
+        return cast(httpx.Response, await self._send(request))
+
+    async def _send(self, request: Request) -> httpx.Response | Body:
+        request.may_share = self._commits.takes(request)
+        if request.is_background and not (request.is_urgent or request.may_share):
             # A request takes many turns of the loop. If hundreds of jobs began theirs at once, each
             # turn would be long, and the tokens of other jobs would wait for all of them.
             async with self._starts:
@@ -147,8 +128,10 @@ class Transport:
                 if keeps_user and bearer and request.bearer and bearer.user != request.bearer.user:
                     raise another_user(request.is_in_doubt)
                 request.bearer = bearer
-            outcome = failure or await self._attempt(node, request, left)
-            if isinstance(outcome, httpx.Response):
+            attempt = self._commits.attempt if request.may_share else self._attempt
+            request.may_share = False
+            outcome = failure or await attempt(node, request, left)
+            if not isinstance(outcome, Error):
                 return outcome
             request.is_in_doubt |= outcome.maybe_applied
             is_refused = isinstance(outcome, AuthenticationError) and not has_renewed
@@ -264,7 +247,7 @@ class Transport:
             headers["Authorization"] = f"Bearer {request.bearer.text}"
         silence = request.stream_silence or timeout + _GRACE_SECONDS
         limits = httpx.Timeout(silence, connect=min(timeout, _CONNECT_SECONDS))
-        url = node.url + request.path
+        url = _parsed_url(node.url + request.path)
         return self._http.build_request(
             request.method, url, headers=headers, timeout=limits, **request.content
         )
@@ -273,8 +256,10 @@ class Transport:
         self, node: Node, bound: httpx.Request, request: Request
     ) -> httpx.Response | Error:
         is_stream = request.stream_silence is not None
-        send = partial(self._http.send, stream=True) if is_stream else self._pool.send
-        response = await send(bound)
+        if is_stream:
+            response = await self._http.send(bound, stream=True)
+        else:
+            response = await self._pool.send(bound, request.read)
         self.has_connected = True
         if not response.is_success:
             await response.aread()

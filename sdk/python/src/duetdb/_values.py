@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, fields
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
@@ -53,6 +54,11 @@ def labelled(part: str, file: Upload) -> Upload:
 
 def encode(value: object) -> tuple[str, str | None]:
     """Returns a parameter as JSON text, and its SQL type if the JSON does not show it."""
+    # These are the most frequent parameters.
+    if type(value) is str:
+        return dumps(value), None
+    if type(value) is int and value.bit_length() <= 64:
+        return str(value), None
     if isinstance(value, Enum):
         return encode(value.value)
     if isinstance(value, list | tuple):
@@ -188,7 +194,7 @@ def decoder(column: Mapping[str, Any], vectors: Vectors, *, in_payload: bool = F
         return lambda cell: (
             [_decode(name, each) for each in cell] if isinstance(cell, list) else cell
         )
-    return lambda cell: _decode(name, cell)
+    return partial(_decode, name)
 
 
 def decode_row(row: Mapping[str, Any], decoders: Mapping[str, Decoder]) -> Row:

@@ -1,5 +1,6 @@
 //! Sends a request and retries it until the outcome is known.
 
+mod commits;
 mod nodes;
 mod open;
 mod tries;
@@ -15,6 +16,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::commits::{Commits, KeyedCommit};
 use self::nodes::{Node, Nodes, REQUEST_SILENCE};
 pub(crate) use self::open::{OpenResponse, receive};
 use self::tries::{AttemptError, Deadline, Retries, Tries};
@@ -107,6 +109,10 @@ enum Attempt<T> {
     Refused(ReceivedError),
 }
 
+/// The node and the result of an attempt, which has none if the node hangs. The box keeps the
+/// futures of all requests small.
+type Attempted<T> = Box<(Node, Option<Attempt<T>>)>;
+
 impl<T> Attempt<T> {
     /// Returns true if the server has ended the request at its deadline.
     fn is_late(&self) -> bool {
@@ -175,12 +181,22 @@ impl Sender {
     /// Sends the request and retries it until the outcome is known. It repeats a request that may
     /// have taken effect only if that is harmless.
     pub async fn send<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<Answer<T>, Error> {
-        self.send_with(call, &|request, _| Ok(request)).await
+        self.send_after(None, call, &|request, _| Ok(request)).await
     }
 
     /// Same as [`Sender::send`], for a body that is created for each attempt.
     pub async fn send_with<T: DeserializeOwned>(
         &self,
+        call: Call<'_>,
+        attach: Attach<'_>,
+    ) -> Result<Answer<T>, Error> {
+        self.send_after(None, call, attach).await
+    }
+
+    /// Same as [`Sender::send_with`], but continues after a `first` attempt on another route.
+    async fn send_after<T: DeserializeOwned>(
+        &self,
+        mut first: Option<Attempted<T>>,
         call: Call<'_>,
         attach: Attach<'_>,
     ) -> Result<Answer<T>, Error> {
@@ -200,13 +216,19 @@ impl Sender {
                     Err(error) => return Err(without_token(error, tries.last.filter(|_| unsure))),
                 },
             };
-            let (node, left) = (self.nodes.preferred(), deadline.left());
-            let request = self.request(node.url(), &call, token.as_deref(), left);
-            let request = attach(request, std::mem::take(&mut tries.follows_doubt))?;
-            let may_leave = tries.may_leave(&node);
-            let attempted = match self.settings.is_patient {
-                true => Box::pin(patient_attempt(&node, request, left, may_leave)).await,
-                false => attempt(&node, request, left, may_leave).await,
+            let (node, attempted) = match first.take() {
+                Some(first) => *first,
+                None => {
+                    let (node, left) = (self.nodes.preferred(), deadline.left());
+                    let request = self.request(node.url(), &call, token.as_deref(), left);
+                    let request = attach(request, std::mem::take(&mut tries.follows_doubt))?;
+                    let may_leave = tries.may_leave(&node);
+                    let attempted = match self.settings.is_patient {
+                        true => Box::pin(patient_attempt(&node, request, left, may_leave)).await,
+                        false => attempt(&node, request, left, may_leave).await,
+                    };
+                    (node, attempted)
+                }
             };
             // Progress has extended the deadline, so leave time for a retry, unless it has ended.
             if self.settings.is_patient
@@ -515,18 +537,23 @@ async fn read<T: DeserializeOwned>(from: &Node, mut response: reqwest::Response)
             }
         }
     }
+    let answer = Answer {
+        body,
+        index,
+        node,
+        url,
+    };
+    decode(status, answer)
+}
+
+fn decode<T: DeserializeOwned>(status: StatusCode, answer: Answer<Vec<u8>>) -> Attempt<T> {
     if !status.is_success() {
-        return refused(status, &body);
+        return refused(status, &answer.body);
     }
-    match serde_json::from_slice(&body) {
-        Ok(body) => Attempt::Answered(Answer {
-            body,
-            index,
-            node,
-            url,
-        }),
+    match serde_json::from_slice::<T>(&answer.body) {
+        Ok(body) => Attempt::Answered(answer.map(|_| body)),
         Err(error) => {
-            let reason = error.to_string();
+            let (url, reason) = (answer.url, error.to_string());
             Attempt::MaybeHappened(AttemptError::Unreadable { url, reason })
         }
     }
@@ -562,7 +589,9 @@ pub(crate) fn root_cause(error: &reqwest::Error) -> String {
 }
 
 pub(crate) fn json<T: Serialize>(body: &T) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(body).map_err(|error| {
-        Error::Configuration(format!("the request cannot be encoded as JSON: {error}"))
-    })
+    serde_json::to_vec(body).map_err(not_json)
+}
+
+fn not_json(error: serde_json::Error) -> Error {
+    Error::Configuration(format!("the request cannot be encoded as JSON: {error}"))
 }

@@ -1,21 +1,19 @@
 //! Commits the writes of a job together with a step, or with the acknowledgement of its message.
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use api::workers::{NextMessages, PayloadFormat, SqlBody, SqlStatement};
 use api::{SqlRequest, paths};
 use released::ErrorCode;
 use released::limits::DEADLINE_MAX_MS;
-use reqwest::{Method, RequestBuilder};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::lease::{Delivery, Lease, WORKER_NAME};
 use super::write::{Request, Write, requests};
 use crate::lock::lock;
-use crate::send::Call;
-use crate::topics::once;
+use crate::send::{Commits, KeyedCommit};
+use crate::topics::new_key;
 use crate::{Client, Error, RequestOptions};
 
 /// A form gets this much more time for each [`UPLOAD_STEP_BYTES`] of its files.
@@ -48,6 +46,7 @@ struct Statements<'a> {
 /// that fits into one request also leases the next message, if one is ready.
 pub async fn commit(
     lease: &Lease,
+    commits: &Commits,
     own: SqlStatement,
     mut writes: Vec<Write>,
     wants_next: bool,
@@ -62,7 +61,7 @@ pub async fn commit(
     if let [Request::Statements(statements)] = &mut requests[..] {
         // `next` needs it at the end.
         statements.rotate_left(1);
-        return in_one_request(lease, std::mem::take(statements), wants_next).await;
+        return in_one_request(lease, commits, std::mem::take(statements), wants_next).await;
     }
     let _turn = lease.transaction_turn.lock().await;
     let (client, mut runs) = (&lease.group.client, 0);
@@ -79,6 +78,7 @@ pub async fn commit(
 
 async fn in_one_request(
     lease: &Lease,
+    commits: &Commits,
     statements: Vec<SqlStatement>,
     wants_next: bool,
 ) -> Result<Option<Lease>, Error> {
@@ -98,27 +98,12 @@ async fn in_one_request(
         consumer_id: wants_next.then(|| WORKER_NAME.as_str()),
         column_types: wants_next.then_some(true),
     };
-    let (options, attempts) = (once(), AtomicU32::new(0));
-    let attach = |request: RequestBuilder, _: bool| {
-        attempts.fetch_add(1, Ordering::Relaxed);
-        Ok(request.json(&body))
-    };
-    let send = || {
-        let call = Call {
-            method: Method::POST,
-            path: paths::SQL,
-            body: None,
-            options: &options,
-            with_token: true,
-            waits: Duration::ZERO,
-        };
-        group.client.inner.send_with::<Committed>(call, &attach)
-    };
-    let committed = lease.repeat(send).await;
+    let keyed = KeyedCommit::new(new_key(), &body)?;
+    let committed = lease.repeat(|| commits.send::<Committed>(&keyed)).await;
     let next = committed.map(|answer| answer.body.next.and_then(|next| group.lease(next)));
     if let Some(claim) = &mut claim {
         // The response to a repeated commit lacks the message that the first one has leased.
-        claim.is_settled = matches!(next, Ok(Some(_))) || attempts.load(Ordering::Relaxed) == 1;
+        claim.is_settled = matches!(next, Ok(Some(_))) || keyed.attempts() == 1;
     }
     next
 }

@@ -75,6 +75,8 @@ pub struct Message {
     pub dead_letter: Option<DeadLetter>,
     pub traceparent: Option<String>,
     pub parent: Option<Parent>,
+    /// False if it has no stored step or wait. Older nodes do not send this.
+    pub has_steps: Option<bool>,
     /// The position of its columns in the `schemas` of the response.
     schema: Option<usize>,
     /// The columns that its row had when it was written. Older nodes do not send them.

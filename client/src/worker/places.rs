@@ -20,6 +20,7 @@ use super::steps::Steps;
 use super::tokens::Streams;
 use crate::Error;
 use crate::lock::lock;
+use crate::send::Commits;
 use crate::trace::Span;
 
 /// Largest number of requests that wait for a message at once.
@@ -55,6 +56,7 @@ pub struct Places<H> {
     group: Arc<Group>,
     handler: H,
     sender: TokenSender,
+    commits: Commits,
     cancels: Cancels,
     timeout_seconds: Option<u64>,
     mode: Mode,
@@ -90,6 +92,7 @@ where
     ) -> Arc<Places<H>> {
         let until_idle = mode != Mode::UntilStopped;
         Arc::new(Places {
+            commits: Commits::start(Arc::clone(&group.client.inner)),
             cancels: Cancels::start(Arc::clone(&group)),
             group,
             handler,
@@ -213,7 +216,7 @@ where
         let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
         let is_stopping =
             || self.stops_between_steps && !self.is_working() && self.may_give_back(lease);
-        let mut serve = pin!(span.scope().run(steps.serve(is_stopping)));
+        let mut serve = pin!(span.scope().run(steps.serve(&self.commits, is_stopping)));
         let ended = tokio::select! {
             biased;
             ended = timeout(Duration::from_secs(seconds), task.join_next()) => ended,
@@ -256,9 +259,9 @@ where
                     self.out_of_time().await;
                     sleep(LAST_COMMIT).await;
                 };
-                let ack = lease.ack();
+                let ack = commit(lease, &self.commits, lease.ack(), writes, self.is_working());
                 tokio::select! {
-                    committed = commit(lease, ack, writes, self.is_working()) => match committed {
+                    committed = ack => match committed {
                         Ok(next) => return next,
                         Err(error) => error.into(),
                     },

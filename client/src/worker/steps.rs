@@ -25,7 +25,7 @@ use tokio::sync::watch;
 pub use self::calls::WaitError;
 use self::calls::{Calls, Handle, Reply, Stage, handler_ended};
 pub use self::records::RESULT_MAX_BYTES;
-use self::records::{Commit, Record, TIMED_OUT, WaitOptions};
+use self::records::{Commit, Record, Records, TIMED_OUT, WaitOptions};
 use self::scheduler::Scheduler;
 use super::children::{Child, ChildFailed, ChildOutcome};
 use super::failure::Failure;
@@ -33,6 +33,7 @@ use super::lease::Lease;
 use super::write::Write;
 use crate::Error;
 use crate::lock::lock;
+use crate::send::Commits;
 use crate::trace::{Scope, Span};
 
 /// The name of the wait of a join.
@@ -86,10 +87,14 @@ pub struct Steps {
 
 impl Steps {
     pub fn new(lease: Arc<Lease>, scope: Scope) -> Steps {
+        let calls = Calls::default();
+        if lease.message.has_steps == Some(false) {
+            calls.lock().records = Some(Records::default());
+        }
         Steps {
             lease,
             scope,
-            calls: Calls::default(),
+            calls,
             handler: watch::Sender::new(()),
         }
     }
@@ -101,8 +106,8 @@ impl Steps {
 
     /// Serves the calls of the handler. Returns once no step runs, if the handler has failed or
     /// `is_stopping` has held back a new step.
-    pub async fn serve(&self, is_stopping: impl Fn() -> bool) {
-        let scheduler = Scheduler::new(&self.lease, &self.calls);
+    pub async fn serve(&self, commits: &Commits, is_stopping: impl Fn() -> bool) {
+        let scheduler = Scheduler::new(&self.lease, &self.calls, commits);
         scheduler.run(is_stopping).await;
     }
 

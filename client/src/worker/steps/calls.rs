@@ -106,7 +106,7 @@ pub struct State {
     /// The calls by their ids, which are in the order of their first polls.
     pub pending: BTreeMap<u64, Call>,
     pub names: Names,
-    /// None until the first call needs them.
+    /// None until the first call needs them, unless the delivery says that none is stored.
     pub records: Option<Records>,
     /// True if the calls have changed since the last probe began.
     pub is_changed: bool,

@@ -8,6 +8,7 @@ use api::workers::SqlStatement;
 use released::{ErrorCode, SqlState};
 use serde_json::Value;
 
+use crate::send::Commits;
 use crate::trace::Span;
 use crate::worker::commit::commit;
 use crate::worker::failure::Failure;
@@ -90,7 +91,12 @@ pub struct Commit {
 }
 
 /// Commits a step with its writes, and returns its record.
-pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, Error> {
+pub async fn store(
+    lease: &Lease,
+    commits: &Commits,
+    name: String,
+    step: Commit,
+) -> Result<Record, Error> {
     let Commit {
         json,
         child,
@@ -107,7 +113,7 @@ pub async fn store(lease: &Lease, name: String, step: Commit) -> Result<Record, 
             (lease.own_with("SPAWN", &rest, params), "null".to_owned())
         }
     };
-    let Err(error) = commit(lease, step, writes, false).await else {
+    let Err(error) = commit(lease, commits, step, writes, false).await else {
         return Ok(Record {
             name,
             state: DONE.to_owned(),

@@ -21,6 +21,7 @@ use super::polling::probe;
 use super::records::{self, Commit, Record, Records, WAITING, Wait, WaitOptions};
 use crate::Error;
 use crate::lock::lock;
+use crate::send::Commits;
 use crate::worker::lease::{Lease, Writes};
 
 /// Time between two probes while steps hold up another call. No event shows that a handler has
@@ -41,11 +42,16 @@ enum Action {
 pub struct Scheduler<'a> {
     lease: &'a Arc<Lease>,
     calls: &'a Calls,
+    commits: &'a Commits,
 }
 
 impl<'a> Scheduler<'a> {
-    pub fn new(lease: &'a Arc<Lease>, calls: &'a Calls) -> Scheduler<'a> {
-        Scheduler { lease, calls }
+    pub fn new(lease: &'a Arc<Lease>, calls: &'a Calls, commits: &'a Commits) -> Scheduler<'a> {
+        Scheduler {
+            lease,
+            calls,
+            commits,
+        }
     }
 
     pub async fn run(&self, is_stopping: impl Fn() -> bool) {
@@ -121,8 +127,9 @@ impl<'a> Scheduler<'a> {
 
     async fn commit(&self, id: u64, name: String, step: Commit) {
         let (lease, own_name, scope) = (Arc::clone(self.lease), name.clone(), step.span.scope());
+        let commits = self.commits.clone();
         // The attempt may drop this future, which must not leave a transaction open.
-        let store = async move { records::store(&lease, own_name, step).await };
+        let store = async move { records::store(&lease, &commits, own_name, step).await };
         let error = match tokio::spawn(scope.run(store)).await {
             Ok(Ok(record)) => {
                 self.lease.has_new_step.store(true, Ordering::Relaxed);

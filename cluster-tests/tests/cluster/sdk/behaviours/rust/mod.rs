@@ -7,6 +7,8 @@ mod faults;
 mod handlers;
 mod in_memory;
 mod jobs;
+mod proxy;
+mod shared_commits;
 mod steps;
 mod traces;
 mod urls;

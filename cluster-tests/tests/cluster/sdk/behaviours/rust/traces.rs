@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{App, REPLY, WAIT_MAX, id, reply, start};
 
 /// All tests of a process share the global provider.
-static EXPORTER: LazyLock<InMemorySpanExporter> = LazyLock::new(|| {
+pub(super) static EXPORTER: LazyLock<InMemorySpanExporter> = LazyLock::new(|| {
     let exporter = InMemorySpanExporter::default();
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone());
     global::set_tracer_provider(provider.build());

@@ -1,6 +1,9 @@
 //! W2: members of a consumer group process jobs. They use any node, are sometimes slow and
 //! sometimes disappear. They write the result of a job and acknowledge its message in one
-//! transaction, so each job must have exactly one result.
+//! transaction, so each job must have exactly one result. Half of the members commit each job of a
+//! batch on its own, in one [`shared`] request.
+
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,11 +11,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use client::RequestOptions;
-use client::api::topics::{ConsumeRequest, ConsumeResponse, StartPosition};
+use client::api::topics::{ConsumeRequest, ConsumeResponse, Message, StartPosition};
 use rand::RngExt;
 use serde_json::Value;
 use tokio::sync::watch;
 
+use self::shared::{Fate, SharedCommits};
 use super::{Kind, Notes, REQUEST_MAX, Running, Tasks, Verdict, pause, whole};
 use crate::chaos::Task;
 use crate::chaos::history::{History, Outcome, RecordingClient};
@@ -47,6 +51,7 @@ struct Groups {
     producers: Tasks,
     members: Tasks,
     produced: Notes<(String, Expected)>,
+    fates: Notes<(String, Fate)>,
 }
 
 impl Groups {
@@ -62,7 +67,7 @@ impl Groups {
         ] {
             root.ok(sql).await;
         }
-        let produced = Notes::default();
+        let (produced, fates) = (Notes::default(), Notes::default());
         let (mut producers, mut members) = (Tasks::new(), Tasks::new());
         for producer in 0..PRODUCERS {
             let stopped = producers.stopped();
@@ -75,13 +80,19 @@ impl Groups {
         }
         for member in 0..MEMBERS {
             let stopped = members.stopped();
-            let recorder = history.recorder(format!("groups-{member}"), cluster.client());
-            members.add(work(recorder, member, stopped));
+            let sharing = (member < MEMBERS / 2).then(|| SharedCommits::new(fates.clone()));
+            let client = match sharing {
+                Some(_) => cluster.client_via_proxies(),
+                None => cluster.client(),
+            };
+            let recorder = history.recorder(format!("groups-{member}"), client);
+            members.add(work(recorder, member, sharing, stopped));
         }
         Groups {
             producers,
             members,
             produced,
+            fates,
         }
     }
 
@@ -98,13 +109,20 @@ impl Groups {
         self.members.finish().await;
         let jobs = column(root, "SELECT id FROM chaos_groups.jobs").await;
         let done = column(root, "SELECT job FROM chaos_groups.done").await;
-        let produced = self.produced.take();
+        let ids = column(root, "SELECT id FROM chaos_groups.done").await;
+        let (produced, fates) = (self.produced.take(), self.fates.take());
+        let mut wrong = violations(&produced, &jobs, &done);
+        wrong.extend(shared::violations(&fates, &ids));
+        let commits = |fate: Fate| shared::count(&fates, fate);
         Verdict {
             checked: vec![
                 ("jobs", jobs.len() as u64),
                 ("results of jobs", done.len() as u64),
+                ("shared commits applied", commits(Fate::Applied)),
+                ("shared commits refused", commits(Fate::Refused)),
+                ("shared commits repeated singly", commits(Fate::Repeated)),
             ],
-            violations: violations(&produced, &jobs, &done),
+            violations: wrong,
         }
     }
 }
@@ -175,7 +193,12 @@ async fn produce(
     }
 }
 
-async fn work(recorder: RecordingClient, member: u32, stopped: watch::Receiver<bool>) {
+async fn work(
+    recorder: RecordingClient,
+    member: u32,
+    mut sharing: Option<SharedCommits>,
+    stopped: watch::Receiver<bool>,
+) {
     let request = ConsumeRequest {
         topic_id: "chaos_groups.work".into(),
         group_id: Some("members".into()),
@@ -192,7 +215,7 @@ async fn work(recorder: RecordingClient, member: u32, stopped: watch::Receiver<b
         let asked = client.consume_with(&request, &options);
         match recorder.tell("consume", "", asked).await.answer {
             Ok(batch) if batch.messages.is_empty() => {}
-            Ok(batch) => handle(&recorder, member, &batch.body).await,
+            Ok(batch) => handle(&recorder, member, sharing.as_mut(), &batch.body).await,
             Err(_) => pause().await,
         }
     }
@@ -200,7 +223,12 @@ async fn work(recorder: RecordingClient, member: u32, stopped: watch::Receiver<b
 
 /// Processes a batch of messages. Most batches are completed immediately, some are forgotten, and
 /// some are completed after their lease has expired.
-async fn handle(recorder: &RecordingClient, member: u32, batch: &ConsumeResponse) {
+async fn handle(
+    recorder: &RecordingClient,
+    member: u32,
+    sharing: Option<&mut SharedCommits>,
+    batch: &ConsumeResponse,
+) {
     let fate = rand::rng().random_range(0..100);
     if fate < 5 {
         return;
@@ -210,7 +238,11 @@ async fn handle(recorder: &RecordingClient, member: u32, batch: &ConsumeResponse
         tokio::time::sleep(SLOW).await;
     }
     let options = RequestOptions::default().timeout(REQUEST_MAX);
-    if let Some(sql) = transaction(member, batch) {
+    if let Some(sharing) = sharing
+        && let Some(commits) = commits(member, batch)
+    {
+        sharing.send(recorder, &commits).await;
+    } else if let Some(sql) = transaction(member, batch) {
         // If this fails or its outcome is unknown, the messages are either done or delivered again.
         let told = recorder.sql("done", &sql, sql.clone(), &options).await;
         if told.answer.is_err() {
@@ -225,15 +257,36 @@ fn transaction(member: u32, batch: &ConsumeResponse) -> Option<String> {
     let partition = batch.messages.first()?.partition_id;
     let mut values = Vec::new();
     for message in &batch.messages {
-        let payload = STANDARD.decode(&message.payload).ok()?;
-        let payload: Value = serde_json::from_slice(&payload).ok()?;
-        values.push(format!("('{}', {member})", payload["id"].as_str()?));
+        values.push(format!("('{}', {member})", job_of(message)?));
     }
     Some(format!(
         "BEGIN; INSERT INTO chaos_groups.done (job, member) VALUES {}; \
          ACK chaos_groups.work GROUP 'members' PARTITION {partition} LEASE '{lease}'; COMMIT",
         values.join(", ")
     ))
+}
+
+/// Returns a key and a transaction for each message. The first gets two, of which one must fail.
+fn commits(member: u32, batch: &ConsumeResponse) -> Option<Vec<(String, String)>> {
+    let lease = batch.lease_id.as_ref()?;
+    let mut commits = Vec::new();
+    for message in batch.messages.iter().chain(batch.messages.first()) {
+        let (job, partition, offset) = (job_of(message)?, message.partition_id, message.offset);
+        let key = format!("groups-{job}-{:016x}", rand::random::<u64>());
+        let sql = format!(
+            "BEGIN; INSERT INTO chaos_groups.done VALUES ('{key}', '{job}', {member}); \
+             ACK chaos_groups.work GROUP 'members' PARTITION {partition} LEASE '{lease}' \
+             OFFSETS ({offset}); COMMIT"
+        );
+        commits.push((key, sql));
+    }
+    Some(commits)
+}
+
+fn job_of(message: &Message) -> Option<String> {
+    let payload = STANDARD.decode(&message.payload).ok()?;
+    let payload: Value = serde_json::from_slice(&payload).ok()?;
+    payload["id"].as_str().map(str::to_owned)
 }
 
 #[cfg(test)]

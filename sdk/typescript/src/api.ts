@@ -13,6 +13,12 @@ const FILE_TICKET = "/v1/api/auth/file-ticket";
 /** For this long, a worker of an older node does not notice that a column has another type. */
 const COLUMNS_KEPT_SECONDS = 10;
 
+/** A request with an idempotency key, whose statements end with an ACK, a STEP or a SPAWN. */
+export interface Commit extends Request {
+  body: string;
+  headers: Record<string, string>;
+}
+
 export function uniqueId(): string {
   // `randomUUID` is missing in pages without TLS.
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
@@ -53,8 +59,13 @@ export class Api {
     return name.includes(".") ? name : `${this.settings.namespace ?? "public"}.${name}`;
   }
 
+  /** Returns a request with the defaults of these routes. */
+  request<R extends Request>(request: R): R & Request {
+    return { ...this.defaults, ...request };
+  }
+
   json<T>(request: Request): Promise<T> {
-    return this.transport.json<T>({ ...this.defaults, ...request });
+    return this.transport.json<T>(this.request(request));
   }
 
   /** Decodes the result of one statement. */
@@ -68,10 +79,10 @@ export class Api {
     return this.#results({ ...body, namespace_id: this.settings.namespace }, options);
   }
 
-  /** Commits statements that end with an ACK or a STEP. Returns the messages leased for `next`. */
-  async acknowledge<T>(statements: Statement[], claim?: object): Promise<T | undefined> {
-    const body = { statements, ...claim, namespace_id: this.settings.namespace };
-    return (await this.json<{ next?: T }>({ path: SQL, body, headers: once() })).next;
+  /** Returns the request that commits these statements. `claim` asks for the next message. */
+  commitOf(statements: Statement[], claim?: object): Commit {
+    const body = JSON.stringify({ statements, ...claim, namespace_id: this.settings.namespace });
+    return this.request({ path: SQL, body, headers: once() });
   }
 
   /** Runs a statement with files. */

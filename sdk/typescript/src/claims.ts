@@ -1,6 +1,7 @@
 // Asks for the messages of a group, and gets back those whose response was lost.
 
 import { uniqueId, type Api } from "./api.js";
+import { Commits } from "./commits.js";
 import { DuetError } from "./errors.js";
 import type { Delivery } from "./lease.js";
 import { workerName } from "./platform.js";
@@ -15,13 +16,16 @@ export class Claims {
   /** The ids of claims that may have leased a message without the worker's knowledge. */
   #abandoned: string[] = [];
   readonly workerName = workerName();
+  readonly commits: Commits;
 
   constructor(
     readonly api: Api,
     readonly topic: string,
     readonly group: string,
     readonly leaseSeconds: number,
-  ) {}
+  ) {
+    this.commits = new Commits(api);
+  }
 
   get hasAbandoned(): boolean {
     return this.#abandoned.length > 0;
@@ -54,7 +58,11 @@ export class Claims {
   }
 
   /** Commits statements that end with an ACK, and leases the next message if one is ready. */
-  async commitAndTake(api: Api, statements: Statement[]): Promise<Delivery | undefined> {
+  async commitAndTake(
+    api: Api,
+    statements: Statement[],
+    signal: AbortSignal,
+  ): Promise<Delivery | undefined> {
     const id = uniqueId();
     let hasFailed = false;
     let delivery: Delivery | undefined;
@@ -62,7 +70,8 @@ export class Claims {
       const noting = api.with({ onFailure: () => (hasFailed = true) });
       const names = { claim_id: id, consumer_id: this.workerName };
       const fields = { next: this.#terms(), column_types: true, ...names };
-      delivery = await noting.acknowledge(statements, fields);
+      const commit = noting.commitOf(statements, fields);
+      delivery = (await this.commits.send<{ next?: Delivery }>(commit, signal)).next;
       return delivery;
     } finally {
       // The response to a repeated commit lacks the message that the first attempt has leased.

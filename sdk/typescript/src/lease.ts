@@ -34,6 +34,8 @@ export interface Message {
   schema?: number;
   op: string;
   deliveries: number;
+  /** False if it has no stored steps or waits. Older nodes do not send it. */
+  has_steps?: boolean;
   key?: string;
   user?: string;
   writer?: string;
@@ -309,10 +311,13 @@ export class Lease {
     const [claims, api] = [this.claims, this.#committing.with({ traceparent })];
     const statements = writes.finish(last);
     if (statements && wantsNext) {
-      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(api, statements)));
+      const taking = claims.commitAndTake(api, statements, this.signal);
+      return Lease.of(claims, await this.#noticingLoss(taking));
     }
     await this.#noticingLoss(
-      statements ? api.acknowledge(statements) : writes.transact(api, this.signal),
+      statements
+        ? claims.commits.send(api.commitOf(statements), this.signal)
+        : writes.transact(api, this.signal),
     );
     return undefined;
   }

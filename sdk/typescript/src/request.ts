@@ -30,6 +30,10 @@ export interface RequestOptions extends Waiter {
   successes?: () => number;
   /** Called after each failed attempt. */
   onFailure?: () => void;
+  /** Called with the HTTP status of each response. */
+  onStatus?: (status: number) => void;
+  /** The error of a first attempt that was part of another request. */
+  firstFailure?: DuetError;
   /** Default: the client's current user at each attempt. */
   user?: User;
   isLogin?: boolean;
@@ -38,8 +42,8 @@ export interface RequestOptions extends Waiter {
 /** A request that is not bound to a node. */
 export interface Request extends RequestOptions {
   path: string;
-  /** The body of a POST. */
-  body?: object;
+  /** The body of a POST. A string is JSON already. */
+  body?: object | string;
 }
 
 /** The options of the requests of jobs and subscriptions, which only their signal ends. */
@@ -87,6 +91,7 @@ export async function repeated<T>(
   for (;;) {
     request.signal?.throwIfAborted();
     try {
+      if (failures === 0 && request.firstFailure) throw request.firstFailure;
       return await attempt();
     } catch (error) {
       request.signal?.throwIfAborted();

@@ -80,6 +80,7 @@ export class Steps {
     private readonly checkRunning: () => void,
   ) {
     this.#root = this.#newScope();
+    if (lease.message.has_steps === false) this.#stored = Promise.resolve([]);
   }
 
   /** Calls a handler, so that its own writes can be told from those that have missed their step. */

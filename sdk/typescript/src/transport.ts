@@ -86,6 +86,21 @@ export class Transport {
     });
   }
 
+  /** Calls `read` with each complete line of a successful response, as soon as it has arrived. */
+  lines(request: Request, read: (line: string, leaveNode: () => void) => void): Promise<void> {
+    return this.#send(request, async (opened) => {
+      const leaveNode = (): void => this.#nodes.leave(opened.node);
+      const decoder = new TextDecoder();
+      let unfinished = "";
+      for await (const chunk of body(opened)) {
+        const lines = decoder.decode(chunk, { stream: true }).split("\n");
+        lines[0] = unfinished + lines[0];
+        unfinished = lines.pop() ?? "";
+        for (const line of lines) read(line, leaveNode);
+      }
+    });
+  }
+
   /** Returns a stream once it has begun. The caller must read it, or the connection stays open. */
   async open(request: Request): Promise<Stream> {
     const opened = await this.#send(request, (begun) => Promise.resolve(begun));
@@ -159,6 +174,7 @@ export class Transport {
       const response = await abortable(fetch(node.url + request.path, { ...init, signal }), signal);
       this.#nodes.hasConnected = true;
       if (response.status < 500) node.hear();
+      request.onStatus?.(response.status);
       if (!response.ok) throw await fromResponse(response);
       cancel();
       return await read({ response, node, silenceSeconds, signal });
@@ -194,7 +210,8 @@ function prepare(
   headers.set("Duet-Timeout-Ms", String(Math.ceil(seconds * 1000)));
   if (!content) return [{ method: "GET", headers }, 0];
   headers.set("Content-Type", "application/json");
-  return [{ method: "POST", headers, body: JSON.stringify(content) }, 0];
+  const text = typeof content === "string" ? content : JSON.stringify(content);
+  return [{ method: "POST", headers, body: text }, 0];
 }
 
 /** Yields the chunks of a body, each of which shows that its node is alive. */

@@ -217,6 +217,11 @@ async fn langgraph() {
 }
 
 #[tokio::test]
+async fn langgraph_conformance() {
+    run_python("agents", &["conformance.py"]).await;
+}
+
+#[tokio::test]
 async fn langchain() {
     run_python("agents", &["documents.py", "vectors.py"]).await;
 }

@@ -1,7 +1,7 @@
 //! Defines the command line.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::headers::Consistency;
 use clap::builder::RangedU64ValueParser;
@@ -22,6 +22,11 @@ const ROUNDS_MAX: u64 = 100;
 const GIB_MAX: u64 = 1_000;
 /// Largest table on which an index is built, in millions of rows.
 const ROWS_MILLIONS_MAX: u64 = 1_000;
+/// Largest number of jobs with steps at once. Each needs one of PostgreSQL's 300 connections.
+const JOBS_MAX: u64 = 256;
+/// Bounds of the number of rows to search.
+const SEARCH_ROWS_MIN: u64 = 100;
+const SEARCH_ROWS_MAX: u64 = 1_000_000;
 /// Largest number of tokens of an answer.
 const TOKENS_MAX: u64 = 2_500;
 /// The server's limit for the messages of one response.
@@ -185,14 +190,17 @@ pub struct CompareArgs {
     /// Path of the `duet` program; use a release build
     #[arg(long, value_name = "PATH")]
     pub duet: PathBuf,
-    /// Path of another `duet` program, such as an older release; its jobs and writes are
+    /// Path of another `duet` program, such as an older release; its jobs, steps and writes are
     /// measured too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
+    /// Commit whose SDKs work with the baseline in the part `steps`; by default, the checkout's do
+    #[arg(long, value_name = "COMMIT", requires = "baseline")]
+    pub baseline_sdk: Option<String>,
     /// Path of pgmq.sql, from PGMQ's package for Python; without it, jobs leave out PGMQ
     #[arg(long, value_name = "PATH")]
     pub pgmq: Option<PathBuf>,
-    /// Directory for answers.json, comparison.md, performance.json and performance.svg. The tables
+    /// Directory for comparison.md, performance.svg and the results in JSON. The tables
     /// between the markers of performance.md and ../README.md are updated too, if there are any
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
@@ -215,6 +223,19 @@ pub struct CompareArgs {
     #[arg(long, default_value_t = 1,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROWS_MILLIONS_MAX))]
     pub rows_millions: u32,
+    /// Numbers of jobs at once in the part `steps`
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128],
+          value_parser = RangedU64ValueParser::<u32>::new().range(1..=JOBS_MAX))]
+    pub jobs: Vec<u32>,
+    /// Workers of the part `steps`
+    #[arg(long, value_delimiter = ',', value_enum,
+          default_values_t = Worker::value_variants().to_vec())]
+    pub workers: Vec<Worker>,
+    /// Number of texts and of vectors in the part `search`
+    #[arg(long, default_value_t = 100_000,
+          value_parser = RangedU64ValueParser::<u32>::new()
+              .range(SEARCH_ROWS_MIN..=SEARCH_ROWS_MAX))]
+    pub search_rows: u32,
     /// Number of times to start and measure each system, except for `answers`; results are medians
     #[arg(long, default_value_t = 3,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROUNDS_MAX))]
@@ -240,7 +261,7 @@ pub struct AnswerArgs {
     #[arg(long, default_value_t = 5,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROUNDS_MAX))]
     pub answer_rounds: u32,
-    /// Python for the workers, with the packages of bench/requirements.txt
+    /// Python for the workers, with the packages of bench/requirements*.txt
     #[arg(long, value_name = "PATH", default_value = "python3")]
     pub python: PathBuf,
     /// Duet's repository, with the chat example, the SDK and the workers
@@ -249,11 +270,24 @@ pub struct AnswerArgs {
 }
 
 impl CompareArgs {
+    /// Returns the path of `duet` for Duet or for the baseline.
+    pub fn program(&self, system: System) -> &Path {
+        match (system, &self.baseline) {
+            (System::Baseline, Some(baseline)) => baseline,
+            _ => &self.duet,
+        }
+    }
+
     /// Returns the command that repeats this run in a checkout. It has all values, so that it stays
     /// valid if a default changes.
     pub fn command(&self) -> String {
         let clients: Vec<String> = self.steps.clients.iter().map(u32::to_string).collect();
         let answers: Vec<String> = self.answers.answers.iter().map(u32::to_string).collect();
+        let jobs: Vec<String> = self.jobs.iter().map(u32::to_string).collect();
+        let sdk = match &self.baseline_sdk {
+            Some(commit) => format!(" --baseline-sdk {commit}"),
+            None => String::new(),
+        };
         let baseline = match &self.baseline {
             Some(path) => format!(" --baseline {}", path.display()),
             None => String::new(),
@@ -261,7 +295,7 @@ impl CompareArgs {
         format!(
             "cargo xtask bench --out docs --systems {} --parts {} --clients {} --seconds {} \
              --warm-up-seconds {} --rounds {} --rows-millions {} --gib {} --answers {} \
-             --tokens {} --answer-rounds {}{baseline}",
+             --tokens {} --answer-rounds {} --jobs {} --workers {} --search-rows {}{baseline}{sdk}",
             names(&self.systems),
             names(&self.parts),
             clients.join(","),
@@ -272,7 +306,10 @@ impl CompareArgs {
             self.gib,
             answers.join(","),
             self.answers.tokens,
-            self.answers.answer_rounds
+            self.answers.answer_rounds,
+            jobs.join(","),
+            names(&self.workers),
+            self.search_rows
         )
     }
 }
@@ -296,11 +333,33 @@ pub enum System {
     Baseline,
 }
 
+/// A worker for jobs with steps.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Worker {
+    /// Duet's SDK for Python, with asyncio
+    Async,
+    /// Duet's SDK for Python, with threads
+    Threads,
+    /// Duet's SDK for TypeScript
+    Typescript,
+    /// Absurd for Python, on PostgreSQL
+    Absurd,
+    /// DBOS for Python, on PostgreSQL
+    Dbos,
+}
+
 /// A part of the comparison.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Streamed answers, with Duet and with PostgreSQL and Redis
     Answers,
+    /// Jobs of ten steps, with Duet and with Absurd and DBOS on PostgreSQL
+    Steps,
+    /// Streamed answers that the SDK for Python follows, with Duet
+    Follow,
+    /// Search in texts and vectors, with Duet and PostgreSQL; only in the first round
+    Search,
     /// Questions that workers answer, with Duet and with queues in PostgreSQL
     Jobs,
     /// Writes, reads and messages, with all systems
@@ -321,19 +380,19 @@ impl Part {
     /// Returns true if the part measures this system.
     pub fn covers(self, system: System) -> bool {
         match self {
-            Part::Jobs => !matches!(system, System::Etcd | System::Nats),
+            Part::Jobs | Part::Steps => !matches!(system, System::Etcd | System::Nats),
             Part::Systems => true,
-            Part::Answers | Part::Pgbench | Part::Sql => {
+            Part::Answers | Part::Search | Part::Pgbench | Part::Sql => {
                 matches!(system, System::Duet | System::Postgres)
             }
-            Part::Protocols | Part::Files | Part::Backup => system == System::Duet,
+            Part::Follow | Part::Protocols | Part::Files | Part::Backup => system == System::Duet,
         }
     }
 
     /// Returns true if only the first round has the part. Such a part takes so long that its
     /// results hardly differ between rounds.
     pub fn runs_once(self) -> bool {
-        matches!(self, Part::Sql | Part::Backup)
+        matches!(self, Part::Search | Part::Sql | Part::Backup)
     }
 }
 
@@ -440,7 +499,8 @@ mod tests {
         };
         let options = "--systems duet,etcd --parts sql,backup --clients 1,64 --seconds 3 \
                        --warm-up-seconds 1 --rounds 2 --rows-millions 20 --gib 10 \
-                       --answers 20,200 --tokens 100 --answer-rounds 3";
+                       --answers 20,200 --tokens 100 --answer-rounds 3 --jobs 1,8 \
+                       --workers async,dbos --search-rows 500 --baseline old --baseline-sdk v1";
         let command = compare(&format!("bench compare --duet duet --out x {options}")).command();
         assert_eq!(command, format!("cargo xtask bench --out docs {options}"));
         let repeated = command.replace("cargo xtask bench", "bench compare --duet duet");
@@ -460,6 +520,7 @@ mod tests {
             "bench compare --duet duet --out docs --systems oracle",
             "bench compare --duet duet --out docs --parts backup --gib 0",
             "bench compare --duet duet --out docs --parts sql --rows-millions 0",
+            "bench compare --duet duet --out docs --baseline-sdk v1",
             "bench",
         ] {
             assert!(

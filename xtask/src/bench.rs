@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: compares Duet with other systems on this machine.
 
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +8,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::cargo::Workspace;
-use crate::setup;
+use crate::{sdk, setup};
 
 /// Option of the benchmark program that names the directory for its results.
 const OUT: &str = "--out";
@@ -35,7 +36,8 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
         .arg("compare")
         .arg("--duet")
         .arg(programs.join("duet"));
-    let python = python(workspace.root())?;
+    sdk::install_node_packages(workspace.root())?;
+    let python = python_with_peers(workspace)?;
     bench.arg("--python").arg(&python);
     bench.arg("--checkout").arg(workspace.root());
     match pgmq(&python) {
@@ -54,6 +56,16 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
 pub fn python(root: &Path) -> Result<PathBuf> {
     let requirements = root.join("bench/requirements.txt");
     Ok(setup::python::environment("bench-python", &requirements)?.join("python"))
+}
+
+/// Like [`python`], with the packages that only measurements need, and no test.
+fn python_with_peers(workspace: &Workspace) -> Result<PathBuf> {
+    let read = |name: &str| fs::read(workspace.root().join("bench").join(name));
+    let both = [read("requirements.txt")?, read("requirements-peers.txt")?];
+    // With a single list, a change of either file renews the environment.
+    let requirements = workspace.target_dir()?.join("bench-requirements.txt");
+    fs::write(&requirements, both.concat())?;
+    Ok(setup::python::environment("bench-peers", &requirements)?.join("python"))
 }
 
 /// Returns the path of the SQL in PGMQ's package.

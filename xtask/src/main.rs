@@ -50,10 +50,11 @@ usage: cargo xtask COMMAND
                         --shapes one-key,many-keys,scheduled,waiting,capped
   subscribers [ARGS]    build, then measure idle subscribers; --idle N, --rooms N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, Redis, etcd and NATS, and
-                        write the results into docs and README.md; takes 80 minutes. A trial with
+                        write the results into docs and README.md; takes hours. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,
-                        --parts answers,backup, --gib N, --rows-millions N, --clients 1,64,
-                        --rounds N, --answers 20,200, --answer-rounds N, --out DIR
+                        --parts steps,search, --gib N, --rows-millions N, --clients 1,64,
+                        --rounds N, --answers 20,200, --answer-rounds N, --jobs 1,16,
+                        --search-rows N, --out DIR
   dist [OPTIONS]        build a release and package it in target/dist; --binary PATH packages an
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
                         version for this machine, --out DIR is another directory, and with

@@ -15,7 +15,8 @@ pub fn install(root: &Path) -> Result<PathBuf> {
     setup::python::environment("sdk-python", &root.join("sdk/requirements.txt"))
 }
 
-fn install_node_packages(root: &Path) -> Result<()> {
+/// Installs the packages of the SDK for TypeScript and its tools.
+pub fn install_node_packages(root: &Path) -> Result<()> {
     setup::ensure_npm()?;
     let installed = root.join("node_modules/.installed");
     let wanted = fs::read(root.join("package-lock.json")).context("package-lock.json")?;

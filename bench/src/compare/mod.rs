@@ -26,6 +26,7 @@ mod postgres;
 mod programs;
 mod readme;
 mod results;
+mod scripted;
 mod session;
 mod sql;
 
@@ -77,8 +78,14 @@ pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
     if parts.contains(&Part::Answers) {
         answers::run(args, &systems).await?;
     }
-    // That part has its own rounds and files. Alone, it leaves the other files as they are.
+    // These parts have their own rounds and files. Alone, they leave the other files as they are.
     parts.retain(|&part| part != Part::Answers);
+    for (part, name) in scripted::PARTS {
+        if parts.contains(&part) {
+            scripted::run(part, name, args, &systems).await?;
+        }
+        parts.retain(|&other| other != part);
+    }
     if parts.is_empty() {
         return Ok(());
     }
@@ -143,12 +150,11 @@ async fn measure(
     results.floor.extend(floor);
     let round_trip = spawn_blocking(|| floor::measure_round_trip(ROUND_TRIP_DURATION)).await??;
     results.round_trip.extend(round_trip);
-    let program = match (system, &args.baseline) {
-        (System::Baseline, Some(baseline)) => baseline,
-        _ => &args.duet,
-    };
+    let program = args.program(system);
     match (part, system) {
-        (Part::Answers, _) => unreachable!("this part has its own rounds"),
+        (Part::Answers | Part::Steps | Part::Follow | Part::Search, _) => {
+            unreachable!("this part has its own rounds")
+        }
         (Part::Jobs, System::Postgres) => {
             jobs::postgres::measure(servers, args.pgmq.as_deref(), results).await
         }

@@ -74,6 +74,15 @@ pub async fn measure(servers: &mut Servers, results: &mut Results) -> Result<(),
 
 /// Starts a primary with its standbys and returns the primary.
 pub async fn start(servers: &mut Servers, results: &mut Results) -> Result<Server, BenchError> {
+    start_with(servers, &[], results).await
+}
+
+/// Like [`start`], with further settings of the form `name=value`.
+pub async fn start_with(
+    servers: &mut Servers,
+    settings: &[&str],
+    results: &mut Results,
+) -> Result<Server, BenchError> {
     let directory = servers.directory().to_owned();
     let postgres = Programs::find(&directory)?;
     let addresses = free_addresses(1 + STANDBYS.len())?;
@@ -93,6 +102,7 @@ pub async fn start(servers: &mut Servers, results: &mut Results) -> Result<Serve
             .args(["-p", &addresses[number].port().to_string()])
             .args(["-c", "listen_addresses=127.0.0.1"])
             .args(["-c", "unix_socket_directories="])
+            .args(settings.iter().flat_map(|&further| ["-c", further]))
             .args(["-c", CONNECTIONS, "-c", setting]);
         command
     };

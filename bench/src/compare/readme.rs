@@ -109,9 +109,9 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_of_this_repository_has_a_place_for_the_table() {
+    fn the_readme_of_this_repository_has_a_place_for_a_table() {
         let readme = include_str!("../../../README.md");
-        let results = results();
-        assert!(update(readme, &results, &results.medians()).is_some());
+        let mut markers = ["steps", "answers", "performance"].into_iter();
+        assert!(markers.any(|name| replace(readme, name, "").is_some()));
     }
 }

@@ -24,8 +24,8 @@ pub const LOCAL_READS: &str = "Duet, local reads";
 /// Names of the build that `--baseline` names, at the leader and over all nodes.
 pub const BASELINE: [&str; 2] = ["Baseline, at the leader", "Baseline, over all nodes"];
 /// Names of the ways in which jobs are done, in Duet and in the baseline.
-pub const JOBS: [&str; 2] = ["Duet", "Duet, three commits"];
-pub const BASELINE_JOBS: [&str; 2] = ["Baseline", "Baseline, three commits"];
+pub const JOBS: [&str; 2] = ["Duet, Rust worker", "Duet, three commits"];
+pub const BASELINE_JOBS: [&str; 2] = ["Baseline, Rust worker", "Baseline, three commits"];
 /// Numbers of consumers that share the messages.
 pub const CONSUMERS: [u32; 2] = [1, 4];
 /// Number of messages that they consume in all.

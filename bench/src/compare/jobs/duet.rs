@@ -1,14 +1,13 @@
 //! Jobs in Duet, over HTTP at the leader.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use api::paths;
+use client::{Job, WorkerOptions};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::{LEASE_SECONDS, check_answers, tables};
 use crate::bodies::{self, Numbers, Row};
@@ -17,10 +16,10 @@ use crate::compare::results::{Operation, Results};
 use crate::connection::{Connection, Template};
 use crate::error::BenchError;
 use crate::recorder::Failure;
-use crate::step::{self, Caller};
+use crate::step::{self, Caller, Length, Measured};
 
-/// Measures jobs with a waiting worker for each client, as the SDKs work, and with clients that are
-/// their own workers. `subjects` are the names of these two results.
+/// Measures jobs with the worker of the Rust SDK, and with three plain requests. `subjects` are the
+/// names of these two results.
 pub async fn measure(
     duet: &Duet,
     subjects: [&'static str; 2],
@@ -28,37 +27,94 @@ pub async fn measure(
 ) -> Result<(), BenchError> {
     let rows: Arc<[Row]> = bodies::rows().into();
     for (step, clients) in results.steps.clients.clone().into_iter().enumerate() {
-        for (subject, has_workers) in subjects.into_iter().zip([true, false]) {
-            // A new topic has no polls of the last step's workers.
-            let schema = format!("jobs_{step}_{has_workers}");
+        for (subject, has_worker) in subjects.into_iter().zip([true, false]) {
+            let schema = format!("jobs_{step}_{has_worker}");
             create(duet, &schema).await?;
-            let answered: Arc<[Notify]> = (0..clients).map(|_| Notify::new()).collect();
-            let (mut callers, mut workers) = (Vec::new(), JoinSet::new());
-            for number in 0..answered.len() {
-                if has_workers {
-                    workers.spawn(Link::open(duet, &schema).await?.work(Arc::clone(&answered)));
-                }
+            let mut callers = Vec::new();
+            for number in 0..clients {
                 callers.push(Client {
                     link: Link::open(duet, &schema).await?,
                     number,
-                    answered: has_workers.then(|| Arc::clone(&answered)),
+                    handlers: None,
+                    handler: None,
                     rows: Arc::clone(&rows),
-                    numbers: Numbers::new(number as u64),
+                    numbers: Numbers::new(number.into()),
                 });
             }
-            let run = step::run(callers, results.steps.length(), &duet.bench.processes);
-            let measured = tokio::select! {
-                measured = run => measured?,
-                Some(ended) = workers.join_next() => {
-                    let Err(failure) = ended?;
-                    return Err(BenchError::Refused { request: "a worker", code: failure.code.into() });
-                }
+            let length = results.steps.length();
+            let measured = match has_worker {
+                true => with_worker(duet, &schema, callers, length).await?,
+                false => step::run(callers, length, &duet.bench.processes).await?,
             };
             results.add(Operation::Job, subject, clients, &measured)?;
             check_answers(&duet.postgres, &schema).await?;
         }
     }
     Ok(())
+}
+
+/// Runs the clients with one worker, which has a place for each. A handler waits while its client
+/// asks, and the client waits while the worker commits. So no more requests are in flight than with
+/// clients that are their own workers.
+async fn with_worker(
+    duet: &Duet,
+    schema: &str,
+    mut callers: Vec<Client>,
+    length: Length,
+) -> Result<Measured<Client>, BenchError> {
+    for caller in &mut callers {
+        caller.ask().await.map_err(|failure| BenchError::Refused {
+            request: "the first question",
+            code: failure.code.into(),
+        })?;
+    }
+    let sdk = client::Client::builder()
+        .url(format!("http://{}", duet.leader.address))
+        .credentials(&duet.postgres.user, &duet.postgres.password)
+        .build()?;
+    let mut options = WorkerOptions::default();
+    options.concurrency = callers.len();
+    options.lease_seconds = LEASE_SECONDS;
+    let worker = sdk.worker(&format!("{schema}.work"), "workers", options);
+    let (started, handlers) = mpsc::channel::<Handler>(callers.len());
+    let insert = insert_answer(schema);
+    let answer = move |job: Job| {
+        job.write(
+            &insert,
+            vec![job.row["id"].clone(), job.row["body"].clone()],
+        );
+        let (handler, dropped) = oneshot::channel();
+        // After the measurement nobody receives the handler, so it ends at once.
+        drop(started.try_send(handler));
+        async move {
+            // The sender never sends a value.
+            let _ = dropped.await;
+            Ok::<(), client::Failure>(())
+        }
+    };
+    let work = async {
+        worker
+            .run_until_idle(answer)
+            .await
+            .map_err(BenchError::from)
+    };
+    let ask = async move {
+        let handlers = Arc::new(Mutex::new(handlers));
+        for caller in &mut callers {
+            caller.handler = handlers.lock().await.recv().await;
+            caller.handlers = Some(Arc::clone(&handlers));
+        }
+        let mut measured = step::run(callers, length, &duet.bench.processes).await?;
+        // This lets the worker answer the last questions.
+        measured.callers.clear();
+        Ok::<_, BenchError>(measured)
+    };
+    let ((), measured) = tokio::try_join!(work, ask)?;
+    Ok(measured)
+}
+
+fn insert_answer(schema: &str) -> String {
+    format!("INSERT INTO {schema}.answers (question, body) VALUES ($1, $2)")
 }
 
 async fn create(duet: &Duet, schema: &str) -> Result<(), BenchError> {
@@ -71,34 +127,43 @@ async fn create(duet: &Duet, schema: &str) -> Result<(), BenchError> {
     Ok(())
 }
 
+/// A running handler of the worker. It returns when this value is dropped.
+type Handler = oneshot::Sender<()>;
+
 /// A client that asks questions.
 struct Client {
     link: Link,
-    number: usize,
-    /// The signals of workers to the clients. Without workers, the client answers any question.
-    answered: Option<Arc<[Notify]>>,
+    number: u32,
+    /// The handlers that the worker starts. Without a worker, the client answers any question.
+    handlers: Option<Arc<Mutex<mpsc::Receiver<Handler>>>>,
+    handler: Option<Handler>,
     rows: Arc<[Row]>,
     numbers: Numbers,
 }
 
+impl Client {
+    async fn ask(&mut self) -> Result<IgnoredAny, Failure> {
+        let body = &self.rows[self.numbers.below(self.rows.len())].msg;
+        self.link.ask(self.number, body).await
+    }
+}
+
 impl Caller for Client {
     async fn call(&mut self) -> Result<(), Failure> {
-        let body = &self.rows[self.numbers.below(self.rows.len())].msg;
-        self.link.ask(self.number, body).await?;
-        match &self.answered {
-            Some(answered) => answered[self.number].notified().await,
+        self.ask().await?;
+        match &self.handlers {
+            Some(handlers) => {
+                drop(self.handler.take());
+                let next = handlers.lock().await.recv().await;
+                self.handler = Some(next.ok_or(Failure::NO_ANSWER)?);
+            }
             None => {
                 let leased = self.link.lease().await?;
-                self.link.answer(&leased, false).await?;
+                self.link.answer(&leased).await?;
             }
         }
         Ok(())
     }
-}
-
-#[derive(Deserialize)]
-struct Committed {
-    next: Option<Delivery>,
 }
 
 #[derive(Deserialize)]
@@ -115,7 +180,6 @@ struct Message {
 #[derive(Deserialize)]
 struct Question {
     id: String,
-    client: usize,
     body: String,
 }
 
@@ -144,19 +208,7 @@ impl Link {
         })
     }
 
-    /// Answers questions, and tells their clients, until a request fails.
-    async fn work(mut self, answered: Arc<[Notify]>) -> Result<Infallible, Failure> {
-        loop {
-            let mut next = Some(self.lease().await?);
-            while let Some(leased) = next {
-                next = self.answer(&leased, true).await?;
-                let client = answered.get(leased.0.client);
-                client.ok_or(Failure::WRONG_ANSWER)?.notify_one();
-            }
-        }
-    }
-
-    async fn ask(&mut self, client: usize, body: &str) -> Result<IgnoredAny, Failure> {
+    async fn ask(&mut self, client: u32, body: &str) -> Result<IgnoredAny, Failure> {
         let schema = &self.schema;
         let sql = format!("INSERT INTO {schema}.questions (client, body) VALUES ($1, $2)");
         self.post(paths::SQL, &json!({"sql": sql, "params": [client, body]}))
@@ -176,22 +228,13 @@ impl Link {
         }
     }
 
-    async fn answer(
-        &mut self,
-        leased: &Leased,
-        wants_next: bool,
-    ) -> Result<Option<Leased>, Failure> {
+    async fn answer(&mut self, leased: &Leased) -> Result<IgnoredAny, Failure> {
         let (schema, (question, lease)) = (&self.schema, leased);
-        let insert = format!("INSERT INTO {schema}.answers (question, body) VALUES ($1, $2)");
-        let mut request = json!({"statements": [
-            {"sql": insert, "params": [question.id, question.body]},
+        let request = json!({"statements": [
+            {"sql": insert_answer(schema), "params": [question.id, question.body]},
             {"sql": format!("ACK {schema}.work GROUP 'workers' LEASE $1"), "params": [lease]},
         ]});
-        if wants_next {
-            request["next"] = json!({"lease_seconds": LEASE_SECONDS, "payload_format": "json"});
-        }
-        let committed: Committed = self.post(paths::SQL, &request).await?;
-        Ok(committed.next.and_then(Delivery::leased))
+        self.post(paths::SQL, &request).await
     }
 
     async fn post<T: DeserializeOwned>(

@@ -36,7 +36,7 @@ class Query(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Change:
-    """An event of a table. docs/live.md describes the kinds."""
+    """An event of a table. docs/reference/live.md describes the kinds."""
 
     kind: Kind
     row: Row = field(default_factory=dict)

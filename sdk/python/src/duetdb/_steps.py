@@ -208,6 +208,8 @@ class Steps:
 
         Raises Cancelled or RetryLater if the job must not begin a step.
         """
+        # Steps that begin together must all have their names before a failure frees one.
+        await asyncio.sleep(0)
         await self._read()
         if record := self._stored.get(step.name):
             await self._order.turn(Call(step.name))
@@ -222,8 +224,6 @@ class Steps:
         can_stop = self.stops_between and (self._lease.has_progressed or not self.must_progress)
         if can_stop and self.stopping.is_set() and not step.is_nested:
             self.has_stopped = True
-            # A handler that retries every error at once must not block the event loop.
-            await asyncio.sleep(0)
             raise RetryLater(0)
         return None
 

@@ -81,29 +81,6 @@ def test_concurrent_steps_return_in_their_stored_order(root, alice, ns):
     assert seen == [[100, "Dear Ann", "Dear Bob"]] * 2
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-def test_a_step_that_fails_at_once_gives_its_name_to_no_sibling(alice, ns, is_first):
-    seen = []
-
-    async def answer(job):
-        def fetch(letter):
-            if letter == "a" and job.attempt == 1:
-                raise OSError("unreachable")
-            job.write(REPLY, [letter])
-            return letter
-
-        if not is_first:
-            await job.step("plan", list)
-        seen.extend(await asyncio.gather(*(job.step("fetch", partial(fetch, x)) for x in "abc")))
-
-    def has_finished():
-        work_async(ns, answer)
-        return seen
-
-    alice.sql(ASK, ["a"])
-    assert until(has_finished) == answers(alice) == ["a", "b", "c"]
-
-
 def test_a_wait_lets_the_steps_beside_it_run_first(root, alice, ns):
     async def answer(job):
         async def ask():

@@ -280,3 +280,26 @@ def test_endless_recursion_fails_each_job_once(root, alice, ns):
     alice.sql(ASK, ["a"])
     work(root, lambda job: job.join([job.spawn("deeper", "questions", "agent", None)]))
     assert (group(root, ns)["lag"], group(root, ns)["dropped"]) == (0, 9)
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_a_step_that_fails_at_once_gives_its_name_to_no_sibling(alice, ns, is_first):
+    seen = []
+
+    async def answer(job):
+        def fetch(letter):
+            if letter == "a" and job.attempt == 1:
+                raise OSError("unreachable")
+            job.write(REPLY, [letter])
+            return letter
+
+        if not is_first:
+            await job.step("plan", list)
+        seen.extend(await asyncio.gather(*(job.step("fetch", partial(fetch, x)) for x in "abc")))
+
+    def has_finished():
+        work_async(ns, answer)
+        return seen
+
+    alice.sql(ASK, ["a"])
+    assert until(has_finished) == answers(alice) == ["a", "b", "c"]

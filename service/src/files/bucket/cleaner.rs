@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use storage::check::under;
@@ -21,6 +21,7 @@ use crate::files::FileService;
 use crate::files::wire::{Done, HeldResponse};
 use crate::limits::{
     BUCKET_FILES_IN_FLIGHT, BUCKET_HELD_MAX_MS, BUCKET_PAUSE_MAX_MS, BUCKET_WALK_FILES,
+    FILE_REPAIR_PAUSE_FACTOR,
 };
 
 /// gRPC path of [`FileService::held`].
@@ -69,7 +70,7 @@ impl FileService {
         Unheld { removed, moved }
     }
 
-    /// Tries once to delete all garbage.
+    /// Tries once to delete all garbage. Then pauses for longer than it has read garbage in vain.
     pub(super) async fn delete_garbage(&self, term: Term) -> Result<(), CallFailure> {
         let first = self.read_in(term, |state| {
             under(state, &Kind::FileGarbage.prefix()).next().transpose()
@@ -78,9 +79,13 @@ impl FileService {
             return Ok(());
         };
         let (mut next, until, mut places) = (Some(first), self.unheld().await, BTreeMap::new());
+        let mut held = Duration::ZERO;
         while let Some(from) = next {
-            let page = self.read_in(term, move |state| steps::garbage(state, from, until));
-            let (page, mut deletes) = (page.await?, Vec::new());
+            let page = self.read_in(term, move |state| {
+                let began = Instant::now();
+                Ok((steps::garbage(state, from, until)?, began.elapsed()))
+            });
+            let ((page, took), mut deletes) = (page.await?, Vec::new());
             for garbage in page.items {
                 let place = garbage.copy.place;
                 let objects = match places.remove(&place) {
@@ -101,11 +106,15 @@ impl FileService {
             } else if has_tried {
                 let pause = Duration::from_millis(BUCKET_PAUSE_MAX_MS);
                 tokio::time::sleep(pause.min(self.settings.sweep_interval)).await;
+            } else {
+                // A member that is down can hold the earlier copies of all files for days.
+                held += took;
             }
             // Skip the places that have failed, and check the others again.
             places.retain(|_, objects| objects.is_none());
             next = page.next;
         }
+        tokio::time::sleep(held * FILE_REPAIR_PAUSE_FACTOR).await;
         Ok(())
     }
 

@@ -23,10 +23,15 @@ const WATCHED_LARGE: Duration = Duration::from_secs(30);
 const WATCHED: Duration = Duration::from_secs(10);
 /// Interval between two requests for the metrics.
 pub const LOOK: Duration = Duration::from_millis(250);
-/// Largest factor by which the 99th percentile may increase.
+/// The percentile that is compared, at full size and at a tenth. The shorter event has a tenth of
+/// the writes, so one to five of them would decide its 99th percentile. With unoptimised nodes,
+/// the slowest writes vary by more than [`SLOWER_MAX`] even without an event.
+const PERCENTILE_LARGE: usize = 99;
+const PERCENTILE: usize = 90;
+/// Largest factor by which that percentile may increase.
 const SLOWER_MAX: u32 = 2;
-/// Duration that no user notices. A 99th percentile below it may increase to [`SLOWER_MAX`] times
-/// this value.
+/// Duration that no user notices. A percentile below it may increase to [`SLOWER_MAX`] times this
+/// value.
 const UNNOTICED_MAX: Duration = Duration::from_millis(25);
 /// Size of the disk of an [`OwnMachine`], in MB.
 const OWN_DISK_MB: u32 = 6_000;
@@ -124,11 +129,17 @@ pub struct Slowdown {
 }
 
 impl Slowdown {
-    /// Asserts that the 99th percentile has not doubled, or is so short that no user notices it.
+    /// Asserts that the percentile has not doubled, or is so short that no user notices it.
     pub fn assert_acceptable(&self) {
-        let (before, meanwhile) = (self.before.percentile(99), self.meanwhile.percentile(99));
+        let percent = if size::is_large() {
+            PERCENTILE_LARGE
+        } else {
+            PERCENTILE
+        };
+        let before = self.before.percentile(percent);
+        let meanwhile = self.meanwhile.percentile(percent);
         println!(
-            "the 99th percentile is {:.2} times its previous value",
+            "the {percent}th percentile is {:.2} times its previous value",
             meanwhile.as_secs_f64() / before.as_secs_f64()
         );
         assert!(

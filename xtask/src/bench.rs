@@ -20,6 +20,8 @@ pub fn build_commands(workspace: &Workspace) -> Result<[Command; 2]> {
         let args = [&["--release", "--package"], package].concat();
         let mut build = workspace.build_command("build", &args)?;
         build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only");
+        // The packaged server has one unit too.
+        build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
         Ok(build)
     };
     Ok([

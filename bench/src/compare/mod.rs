@@ -123,8 +123,7 @@ fn write(directory: &Path, results: &Results) -> Result<(), BenchError> {
         let path = directory.join(name);
         fs::write(&path, text).map_err(BenchError::at(&path))?;
     }
-    let update = |page: &str| readme::update(page, results, &rows);
-    readme::edit(&directory.join(readme::PATH), update)
+    Ok(())
 }
 
 /// Returns the reason why a system cannot be measured, or none.

@@ -135,8 +135,7 @@ them and wrote the page:
 - **CPU**: time per operation, of all servers together and of the clients.
 
 [Performance](performance.md#reading-the-comparison) says how far the values can be compared and
-what limits Duet's speed. It also has the main result, the
-[streamed answers](performance.md#streamed-answers), and all other measurements.
+what limits Duet's speed. It also has the jobs with steps, the streamed answers and the searches.
 ",
         results.date,
         results.command,
@@ -368,7 +367,7 @@ follower's log. One after the other and without a database, these took {:.2} ms 
 }
 
 /// Returns a table of rates, with a column for each system.
-pub fn rates(rows: &[&Row]) -> String {
+fn rates(rows: &[&Row]) -> String {
     let subjects = subjects(rows);
     let mut table = format!("| clients | {} |\n|---", subjects.join(" | "));
     table += &"|---".repeat(subjects.len());

@@ -176,8 +176,7 @@ fn write(
     );
     let summary = format!("{first}\n{origin}");
     for (page, text) in [("performance.md", details), (readme::PATH, summary)] {
-        let update = |page: &str| readme::replace(page, name, &text);
-        readme::edit(&args.out.join(page), update)?;
+        readme::edit(&args.out.join(page), name, &text)?;
     }
     Ok(())
 }

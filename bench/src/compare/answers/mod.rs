@@ -1,5 +1,5 @@
 //! Measures streamed answers in Duet, and in PostgreSQL with Redis. Each has one worker in Python,
-//! from `bench/workers`. docs/performance.md describes the method.
+//! from `bench/workers`. bench/README.md describes the method.
 
 mod duet;
 mod redis;
@@ -26,12 +26,12 @@ use crate::usage::Process;
 
 /// Name of the file with all results.
 const DATA: &str = "answers.json";
-/// Name of the markers between which pages have the tables.
+/// Name of the markers between which performance.md has the tables.
 const MARKER: &str = "answers";
 /// Name of the worker's process and of its log.
 const WORKER: &str = "worker";
 
-/// Runs all rounds, prints the tables, and writes them into the pages that have a place for them.
+/// Runs all rounds, prints the tables, and writes them into performance.md.
 pub async fn run(args: &CompareArgs, systems: &[System]) -> Result<(), BenchError> {
     let mut systems = systems.to_vec();
     systems.retain(|&system| Part::Answers.covers(system));
@@ -76,14 +76,7 @@ fn write(args: &CompareArgs, report: &Report) -> Result<(), BenchError> {
     let data = serde_json::to_string_pretty(report).expect("the results are valid JSON");
     let path = args.out.join(DATA);
     fs::write(&path, data + "\n").map_err(BenchError::at(&path))?;
-    for (page, text) in [
-        ("performance.md", report.details()),
-        (readme::PATH, report.summary()),
-    ] {
-        let update = |page: &str| readme::replace(page, MARKER, &text);
-        readme::edit(&args.out.join(page), update)?;
-    }
-    Ok(())
+    readme::edit(&args.out.join("performance.md"), MARKER, &report.details())
 }
 
 /// Starts one system with its worker, and runs all steps.

@@ -92,7 +92,7 @@ impl Round {
 
 impl Report {
     /// Returns the table of the main results, and a sentence on the run.
-    pub fn summary(&self) -> String {
+    fn summary(&self) -> String {
         let first = |round: &Round| round.streamed[0];
         let mut table = self.head("");
         table += &self.line("servers' CPU for an answer, ms", 1, |round| {

@@ -1,27 +1,33 @@
-"""Lets httpx read subscriptions with the streams of asyncio.
+"""Lets httpx use the transports of asyncio.
 
-By default it uses AnyIO, which registers the socket and starts a timer for each read. A token is
-one read, so that would be half of the work of a process that follows many answers.
+By default it uses AnyIO, which registers the socket and starts a timer for each read and write.
+That would be an eighth of a worker's time, and half of that of a process that follows many answers.
 """
 
 import asyncio
+import selectors
 from collections.abc import Iterable
 from ssl import SSLContext
-from typing import Any
+from typing import Any, cast
 
 import httpcore
 import httpx
 
 # After this time AnyIO connects instead, because it tries the addresses of a host in parallel.
 _CONNECT_SECONDS = 0.5
+# A shorter request leaves in one piece. Reading pauses while this much is unread.
+_BUFFER_BYTES = 64 * 1024
+# Windows has no `poll`, and elsewhere `select` refuses high numbers of sockets.
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
-def use_asyncio_streams(client: httpx.AsyncClient) -> None:
-    """Changes the direct connections of a client for GET. Those to proxies stay as they are."""
+def use_asyncio(client: httpx.AsyncClient) -> httpx.AsyncClient:
+    """Changes the direct connections of a client. Those to proxies stay as they are."""
     # httpx does not pass this option of httpcore on. A version without these names is only slower.
     pool = getattr(getattr(client, "_transport", None), "_pool", None)
     if isinstance(pool, httpcore.AsyncConnectionPool):
         pool._network_backend = _Backend()
+    return client
 
 
 class _Backend(httpcore.AnyIOBackend):
@@ -33,33 +39,101 @@ class _Backend(httpcore.AnyIOBackend):
         local_address: str | None = None,
         socket_options: Iterable[Any] | None = None,
     ) -> httpcore.AsyncNetworkStream:
+        seconds = min(_CONNECT_SECONDS, timeout / 2) if timeout else _CONNECT_SECONDS
         try:
-            async with asyncio.timeout(_CONNECT_SECONDS):
-                return _Stream(*await asyncio.open_connection(host, port))
+            async with asyncio.timeout(seconds):
+                return (await asyncio.get_running_loop().create_connection(_Stream, host, port))[1]
         except OSError:
-            return await super().connect_tcp(host, port, timeout, local_address, socket_options)
+            rest = timeout and timeout - seconds
+            return await super().connect_tcp(host, port, rest, local_address, socket_options)
 
 
-class _Stream(httpcore.AsyncNetworkStream):
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader = reader
-        self._writer = writer
+class _Stream(asyncio.Protocol, httpcore.AsyncNetworkStream):
+    """A connection, on which one read or write at a time is pending."""
+
+    _transport: asyncio.Transport
+
+    def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        # The deadline of the pending read. The timer can still be that of an earlier read.
+        self._unread = bytearray()
+        self._unsent: list[bytes] = []
+        self._is_full = self._has_ended = self._is_lost = False
+        self._error: Exception | None = None
+        # Its result is false if the deadline has passed.
+        self._waiter: asyncio.Future[bool] | None = None
+        # The deadline of the pending wait. The timer can still be that of an earlier one.
         self._deadline: float | None = None
         self._timer: asyncio.TimerHandle | None = None
 
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._unread += data
+        if len(self._unread) > _BUFFER_BYTES:
+            self._transport.pause_reading()
+        self._wake(True)
+
+    def eof_received(self) -> None:
+        self._has_ended, self._deadline = True, None
+        self._check_deadline()
+        self._wake(True)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost, self._error = True, exc
+        self.eof_received()
+
+    def pause_writing(self) -> None:
+        self._is_full = True
+
+    def resume_writing(self) -> None:
+        self._is_full = False
+        self._wake(True)
+
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
+        self._flush()
+        while not (self._unread or self._has_ended):
+            self._transport.resume_reading()
+            await self._wait(timeout, httpcore.ReadTimeout)
+        if self._error and not self._unread:
+            raise httpcore.ReadError(self._error) from self._error
+        data = bytes(self._unread[:max_bytes])
+        del self._unread[:max_bytes]
+        return data
+
+    async def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        self._unsent.append(buffer)
+        if sum(map(len, self._unsent)) < _BUFFER_BYTES:
+            return
+        self._flush()
+        # A fast upload must not keep the loop from its other work.
+        await asyncio.sleep(0)
+        while self._is_full and not self._has_ended:
+            await self._wait(timeout, httpcore.WriteTimeout)
+        if self._has_ended:
+            # httpcore then reads the response, with which the node may have refused the request.
+            raise httpcore.WriteError
+
+    def _flush(self) -> None:
+        if self._unsent and not self._transport.is_closing():
+            self._transport.write(b"".join(self._unsent))
+        self._unsent.clear()
+
+    async def _wait(self, timeout: float | None, late: type[Exception]) -> None:
+        self._waiter = self._loop.create_future()
         if timeout is not None:
             self._deadline = self._loop.time() + timeout
             if not self._timer or self._timer.when() > self._deadline:
                 self._check_deadline()
         try:
-            return await self._reader.read(max_bytes)
-        except OSError as error:
-            raise httpcore.ReadError(error) from error
+            if not await self._waiter:
+                raise late
         finally:
             self._deadline = None
+
+    def _wake(self, is_in_time: bool) -> None:
+        if self._waiter and not self._waiter.done():
+            self._waiter.set_result(is_in_time)
 
     def _check_deadline(self) -> None:
         if self._timer:
@@ -70,17 +144,11 @@ class _Stream(httpcore.AsyncNetworkStream):
         if self._loop.time() < self._deadline:
             self._timer = self._loop.call_at(self._deadline, self._check_deadline)
         else:
-            self._reader.set_exception(httpcore.ReadTimeout())
-
-    async def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        # A request without a body needs no backpressure, and the next read reports a failure.
-        if not self._writer.is_closing():
-            self._writer.write(buffer)
+            self._wake(False)
 
     async def aclose(self) -> None:
-        self._deadline = None
-        self._check_deadline()
-        self._writer.transport.abort()
+        if not self._is_lost:
+            self._transport.abort()
         # The socket closes in the next turn of the loop.
         await asyncio.sleep(0)
 
@@ -91,14 +159,26 @@ class _Stream(httpcore.AsyncNetworkStream):
         timeout: float | None = None,
     ) -> httpcore.AsyncNetworkStream:
         try:
-            await self._writer.start_tls(
-                ssl_context, server_hostname=server_hostname, ssl_handshake_timeout=timeout
+            if self._transport.is_closing():
+                raise ConnectionResetError("the connection was closed before the handshake")
+            secured = await self._loop.start_tls(
+                self._transport,
+                self,
+                ssl_context,
+                server_hostname=server_hostname,
+                ssl_handshake_timeout=timeout,
             )
         except OSError as error:
             raise httpcore.ConnectError(error) from error
+        self._transport = secured or self._transport
         return self
 
     def get_extra_info(self, info: str) -> Any:
-        if info == "is_readable":
-            return self._reader.at_eof() or self._writer.is_closing()
-        return self._writer.get_extra_info(info)
+        if info != "is_readable":
+            return self._transport.get_extra_info(info)
+        if self._unread or self._has_ended or self._transport.is_closing():
+            return True
+        # A loop that was blocked has not yet noticed that the node has closed an idle connection.
+        with _Selector() as selector:
+            selector.register(self._transport.get_extra_info("socket"), selectors.EVENT_READ)
+            return bool(selector.select(0))

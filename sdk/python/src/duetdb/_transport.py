@@ -26,7 +26,7 @@ from ._json import loads
 from ._nodes import Interrupted, Node, Nodes, WatchedStream
 from ._pool import Pool
 from ._request import Request
-from ._sockets import use_asyncio_streams
+from ._sockets import use_asyncio
 
 log = logging.getLogger("duetdb")
 
@@ -75,9 +75,8 @@ class Transport:
         ssl = ssl or httpx.create_ssl_context()
         # A load balancer may choose the node by a cookie.
         new_client = partial(httpx.AsyncClient, limits=limits, verify=ssl, cookies=CookieJar())
-        self._http = new_client()
-        use_asyncio_streams(self._http)
-        self._pool = Pool(new_client)
+        self._http = use_asyncio(new_client())
+        self._pool = Pool(lambda: use_asyncio(new_client()))
         self._starts = asyncio.Semaphore(_STARTS_MAX)
         self._nodes = Nodes(urls, self._http)
         self._commits = Commits(self._attempt)

@@ -37,10 +37,13 @@ class Exchange:
         for byte in json.dumps(line, ensure_ascii=False).encode() + b"\n":
             self._chunks.put_nowait(bytes([byte]))
 
+    def end(self):
+        self._chunks.put_nowait(b"")
+
     async def _body(self):
         try:
-            while True:
-                yield await self._chunks.get()
+            while chunk := await self._chunks.get():
+                yield chunk
         finally:
             self.is_closed.set()
 
@@ -75,7 +78,7 @@ def run(test, retry_for=0):
     asyncio.run(main())
 
 
-def test_commits_wait_for_the_first_outcome_unless_they_are_large(monkeypatch, provider):
+def test_commits_wait_for_the_latest_request_unless_they_are_large(monkeypatch, provider):
     monkeypatch.setattr("duetdb._commits._HOLD_SECONDS", 10 * WAIT)
 
     async def test(node):
@@ -93,18 +96,25 @@ def test_commits_wait_for_the_first_outcome_unless_they_are_large(monkeypatch, p
         assert "traceparent" not in shared.request.headers
         node.commit("c")
         shared.line(1, {"text": "\u2028"})
-        assert (await second, (await node.next()).texts) == ({"text": "\u2028"}, ["c"])
+        assert await second == {"text": "\u2028"}
+        node.commit("d")
+        shared.line(0, {})
+        shared.end()
+        assert (await node.next()).texts == ["c", "d"]
 
     with trace.get_tracer("app").start_as_current_span("worker"):
         run(test)
 
 
-def test_a_request_without_an_outcome_holds_no_commit_back():
+def test_an_unfinished_request_holds_no_commit_back():
     async def test(node):
-        for texts in [["a"], ["b", "c"], ["d"]]:
+        for texts in [["a"], ["b", "c"], ["d", "e"], ["f"]]:
             for text in texts:
                 node.commit(text)
-            assert (await node.next()).texts == texts
+            exchange = await node.next()
+            assert exchange.texts == texts
+            if "d" in texts:
+                exchange.line(0, {})
 
     run(test)
 

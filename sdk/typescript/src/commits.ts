@@ -15,8 +15,8 @@ const [COMMITS_MAX, BYTES_MAX] = [256, 2 ** 20];
 const COMMIT_MAX_BYTES = 64 * 1024;
 /** An upper bound on the key, the trace and the punctuation around each commit in a request. */
 const FRAME_BYTES = 256;
-/** The longest time for which a request without an outcome holds back the next one. */
-const HOLD_SECONDS = 0.01;
+/** The longest time for which an unfinished request holds back the next one. */
+const HOLD_SECONDS = 0.03;
 /** The responses of an older node, or of a proxy that does not pass the route on. */
 const UNSUPPORTED = [403, 404, 405];
 /** For this long after such a response, commits are sent singly. */
@@ -118,13 +118,13 @@ export class Commits {
         cancel();
         resolve();
       };
-      if (group.length > 1) void this.#sendTogether(group, release).finally(release);
+      if (group.length > 1) void this.#sendTogether(group).finally(release);
       else group[0]?.resolve({ release });
     });
   }
 
   /** Makes one attempt, and gives each commit its outcome as soon as that is known. */
-  async #sendTogether(group: Entry[], release: () => void): Promise<void> {
+  async #sendTogether(group: Entry[]): Promise<void> {
     const open = new Map(group.entries());
     const body = `{"commits":[${group.map(({ commit }) => framed(commit)).join()}]}`;
     const onStatus = (status: number): void => {
@@ -142,7 +142,6 @@ export class Commits {
         if (outcome.firstFailure instanceof Unavailable) leaveNode();
         open.get(line.commit)?.resolve({ ...outcome, user });
         open.delete(line.commit);
-        release();
       });
     } catch (error) {
       // If nothing has run, the single requests find out whether the error also concerns them.

@@ -5,8 +5,9 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from copy import copy
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, TypeAlias
 
 import httpx
 
@@ -25,8 +26,8 @@ _REQUEST_BYTES = 1024 * 1024
 _ENTRY_BYTES = 256
 # A larger commit goes singly.
 _COMMIT_BYTES = 64 * 1024
-# The longest time for which a request without any outcome holds later commits back.
-_HOLD_SECONDS = 0.01
+# The longest time for which an unfinished request holds later commits back.
+_HOLD_SECONDS = 0.03
 # Commits go singly for this long after an older node or a proxy has refused the route.
 _REFUSED_SECONDS = 60
 _REFUSALS = (403, 404, 405)
@@ -37,7 +38,8 @@ Body: TypeAlias = dict[str, Any]
 Attempt: TypeAlias = Callable[[Node, Request, list[Node]], Awaitable[httpx.Response | Error]]
 
 
-class _Commit(NamedTuple):
+@dataclass(eq=False, slots=True)
+class _Commit:
     node: Node
     request: Request
     left: list[Node]
@@ -46,14 +48,14 @@ class _Commit(NamedTuple):
 
 
 class Commits:
-    """Gathers the commits that arrive until the latest request has its first outcome."""
+    """Gathers the commits that arrive until the latest request has ended."""
 
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
         self._waiting: list[_Commit] = []
         self._departure: asyncio.Handle | None = None
-        # The first commit of the latest request, until that request has an outcome.
-        self._latest: _Commit | None = None
+        # The commits of the latest request, until that request has ended.
+        self._latest: list[_Commit] = []
         self._held_until = 0.0
         self._refused_until = 0.0
         self._in_flight: dict[asyncio.Task[None], list[_Commit]] = {}
@@ -81,7 +83,7 @@ class Commits:
             self._drop_abandoned()
             raise
         finally:
-            self._release(commit)
+            self._release([commit])
 
     def _schedule(self) -> None:
         loop = asyncio.get_running_loop()
@@ -91,20 +93,20 @@ class Commits:
         else:
             self._departure = loop.call_soon(self._depart, context=untraced())
 
-    def _release(self, first: _Commit) -> None:
-        """Lets the waiting commits leave, if they wait for the request of this one."""
-        if self._latest is first:
-            self._latest = None
+    def _release(self, group: list[_Commit]) -> None:
+        """Lets the waiting commits leave, if they wait for the request of these."""
+        if self._latest == group:
+            self._latest = []
             if self._departure:
                 self._departure.cancel()
                 self._schedule()
 
     def _depart(self) -> None:
         waiting, self._waiting = self._waiting, []
-        self._departure = self._latest = None
+        self._departure, self._latest = None, []
         self._held_until = asyncio.get_running_loop().time() + _HOLD_SECONDS
         for group in _groups(waiting):
-            self._latest = group[0]
+            self._latest = group
             if len(group) == 1 or time.monotonic() < self._refused_until:
                 for commit in group:
                     commit.outcome.set_result(None)
@@ -133,7 +135,8 @@ class Commits:
                     commit.left.extend(left)
                     commit.request.is_in_doubt |= failure.maybe_applied
                     commit.outcome.set_result(copy(failure) if is_attempt else None)
-            self._release(group[0])
+            # The jobs of the last lines run first, so that their next commits join.
+            asyncio.get_running_loop().call_soon(self._release, group)
 
     async def _read(self, group: list[_Commit], response: httpx.Response) -> None:
         if response.status_code in _REFUSALS:
@@ -151,8 +154,6 @@ class Commits:
                     line = loads(text.decode())
                     if not (outcome := group[line["commit"]].outcome).done():
                         outcome.set_result(_outcome(line))
-                # The jobs of all lines that have arrived run first, so their next commits join.
-                asyncio.get_running_loop().call_soon(self._release, group[0])
                 self._drop_abandoned()
 
     def _drop_abandoned(self) -> None:

@@ -25,6 +25,8 @@ DIMENSIONS = 768
 DIRECTIONS, NOISE = 32, 0.3
 #: Values of `hnsw.ef_search`. The first is pgvector's default.
 EF_SEARCH = [40, 200]
+#: Servers are idle if they use this much CPU time in a second, and get this long to become so.
+IDLE_MS, SETTLE_SECONDS = 200, 120
 
 
 def word(rank: int) -> str:
@@ -82,13 +84,24 @@ class Table:
             with self.db.cursor().copy(f"COPY {self.name} (id, content) FROM STDIN") as copy:
                 for row in batch:
                     copy.write_row(row)
+        self.settle()
+
+    def settle(self) -> None:
+        """Waits until the servers have finished their work in the background."""
         self.db.execute(f"VACUUM ANALYZE {self.name}")
+        for seconds in range(SETTLE_SECONDS):
+            before = cpu_ms(*self.settings.processes)
+            time.sleep(1)
+            if cpu_ms(*self.settings.processes) - before <= IDLE_MS:
+                note(f"{self.subject}: the servers are idle after {seconds} s")
+                return
+        note(f"warning: {self.subject}: the servers are still busy")
 
     def index(self, definition: str, subject: str) -> None:
         self.subject, start = subject, time.monotonic()
         self.db.execute(f"CREATE INDEX {self.name}_search ON {self.name} USING {definition}")
         self.cost("`CREATE INDEX`, s", time.monotonic() - start)
-        self.db.execute(f"VACUUM ANALYZE {self.name}")
+        self.settle()
 
     def search(self, sql: str, wanted: Sequence[str]) -> tuple[float, list[list[tuple]]]:
         """Returns the median time in ms and the results, both without the warm-up."""

@@ -17,7 +17,7 @@ from server import Duet, Postgres
 # File of the suite that creates the tables for most of the others.
 SETUP = "test_setup"
 # The files about SQL itself. The others test the server's internals, or features without a
-# counterpart in Duet, such as procedural languages, inheritance and text search.
+# counterpart in Duet, such as procedural languages and inheritance.
 FILES = """
     boolean varchar text int2 int4 int8 float4 float8 numeric uuid enum strings numerology regex
     date time timetz timestamp timestamptz interval horology arrays json jsonb jsonpath

@@ -18,9 +18,7 @@ OUT_OF_SCOPE = [
     "partitioned tables",
     "table inheritance",
     "user-defined functions",
-    "triggers",
     "rewrite rules",
-    "full text search",
 ]
 REASONS_MAX = 60
 WIDTH_MAX = 300

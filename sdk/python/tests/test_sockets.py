@@ -1,7 +1,9 @@
 """Tests the connections of requests with servers that are slow, or close early."""
 
 import asyncio
+import gc
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 
 import httpx
@@ -100,5 +102,41 @@ def test_a_connection_that_was_closed_while_the_loop_was_blocked_is_not_used():
         async with accept() as connection:
             connection.send(RESPONSE % (201, 0))
             assert (await sent).status_code == 201
+
+    run(test)
+
+
+def test_a_client_that_is_dropped_unclosed_closes_its_connections():
+    async def main(server):
+        loop = asyncio.get_running_loop()
+        client = use_asyncio(httpx.AsyncClient(trust_env=False, timeout=WAIT))
+        sent = asyncio.create_task(client.post(f"http://127.0.0.1:{server.getsockname()[1]}"))
+        with (await loop.sock_accept(server))[0] as connection:
+            await loop.sock_recv(connection, len(PIECE))
+            connection.send(RESPONSE % (200, 0))
+            await sent
+            del client, sent
+            # Until its next turn, the loop refers to the task.
+            await asyncio.sleep(0)
+            gc.collect()
+            assert await loop.sock_recv(connection, 1) == b""
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setblocking(False)
+        asyncio.run(asyncio.wait_for(main(server), WAIT))
+
+
+def test_another_loop_leaves_the_closing_to_that_of_the_connection():
+    """That of a forked process would otherwise change the selector of its parent."""
+
+    async def test(post, accept):
+        sent = post()
+        async with accept() as connection:
+            connection.send(RESPONSE % (200, 0))
+            stream = (await sent).extensions["network_stream"]
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(asyncio.run, stream.aclose()).result(WAIT)
+            assert not stream.get_extra_info("is_readable")
+            assert await asyncio.get_running_loop().sock_recv(connection, 1) == b""
 
     run(test)

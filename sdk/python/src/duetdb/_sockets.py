@@ -6,7 +6,9 @@ That would be an eighth of a worker's time, and half of that of a process that f
 
 import asyncio
 import selectors
+import weakref
 from collections.abc import Iterable
+from contextlib import suppress
 from ssl import SSLContext
 from typing import Any, cast
 
@@ -31,6 +33,11 @@ def use_asyncio(client: httpx.AsyncClient) -> httpx.AsyncClient:
 
 
 class _Backend(httpcore.AnyIOBackend):
+    def __init__(self) -> None:
+        # The loop keeps its connections alive, also those of a client that was dropped unclosed.
+        self._streams = weakref.WeakSet[_Stream]()
+        weakref.finalize(self, _abort_all, self._streams).atexit = False
+
     async def connect_tcp(
         self,
         host: str,
@@ -42,16 +49,25 @@ class _Backend(httpcore.AnyIOBackend):
         seconds = min(_CONNECT_SECONDS, timeout / 2) if timeout else _CONNECT_SECONDS
         try:
             async with asyncio.timeout(seconds):
-                return (await asyncio.get_running_loop().create_connection(_Stream, host, port))[1]
+                _, stream = await asyncio.get_running_loop().create_connection(_Stream, host, port)
         except OSError:
             rest = timeout and timeout - seconds
             return await super().connect_tcp(host, port, rest, local_address, socket_options)
+        self._streams.add(stream)
+        return stream
+
+
+def _abort_all(streams: Iterable["_Stream"]) -> None:
+    for stream in streams:
+        stream.abort_soon()
 
 
 class _Stream(asyncio.Protocol, httpcore.AsyncNetworkStream):
     """A connection, on which one read or write at a time is pending."""
 
     _transport: asyncio.Transport
+    # Reading pauses below TLS, because uvloop discards what TLS holds back when the peer closes.
+    _tcp: asyncio.Transport
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -66,12 +82,12 @@ class _Stream(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
+        self._transport = self._tcp = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
         self._unread += data
         if len(self._unread) > _BUFFER_BYTES:
-            self._transport.pause_reading()
+            self._tcp.pause_reading()
         self._wake(True)
 
     def eof_received(self) -> None:
@@ -93,7 +109,7 @@ class _Stream(asyncio.Protocol, httpcore.AsyncNetworkStream):
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
         self._flush()
         while not (self._unread or self._has_ended):
-            self._transport.resume_reading()
+            self._tcp.resume_reading()
             await self._wait(timeout, httpcore.ReadTimeout)
         if self._error and not self._unread:
             raise httpcore.ReadError(self._error) from self._error
@@ -146,9 +162,21 @@ class _Stream(asyncio.Protocol, httpcore.AsyncNetworkStream):
         else:
             self._wake(False)
 
-    async def aclose(self) -> None:
+    def _abort(self) -> None:
         if not self._is_lost:
             self._transport.abort()
+
+    def abort_soon(self) -> None:
+        """Lets the connection's own loop close it, if that ever runs again."""
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._abort)
+
+    async def aclose(self) -> None:
+        if asyncio.get_running_loop() is self._loop:
+            self._abort()
+        else:
+            # A forked process would remove the socket from the selector of its parent.
+            self.abort_soon()
         # The socket closes in the next turn of the loop.
         await asyncio.sleep(0)
 

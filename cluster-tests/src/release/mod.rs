@@ -9,13 +9,16 @@
 //! answers.txt          the release's answers to read.txt with its data directory
 //! answers-restored.txt the same after a restore, which ends all leases
 //! interface.txt        its commands, flags, routes and metrics, see `interface`
+//! system-tables.txt    the columns of its system tables
 //! rust.txt             the public items of `api` and `client`, which `cargo xtask tidy` compares
 //! programs/            a program for each SDK
+//! programs/data.tar.gz a stopped node with jobs that the programs have begun, and must finish
 //! ```
 
 mod interface;
 pub mod record;
 mod script;
+pub mod system_tables;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -34,6 +37,8 @@ const WRITTEN_AT: &str = "written-at";
 const KEY: &str = "backup.key";
 /// File with the interface of the release.
 pub const INTERFACE: &str = "interface.txt";
+/// File with the lines of [`system_tables::describe`].
+pub const SYSTEM_TABLES: &str = "system-tables.txt";
 
 /// A way in which a release has stored its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +127,18 @@ impl Release {
             let restored = restored.expect("the tested binary starts");
             assert!(restored.status.success(), "{restored:?}");
         }
+        cluster
+    }
+
+    /// Starts a cluster for one of its programs: a node with the jobs that they have begun with the
+    /// release's SDKs, or three empty nodes if the release has no such jobs.
+    pub async fn cluster_for_program(&self) -> Cluster {
+        let programs = Release(self.0.join("programs"));
+        if !programs.0.join(DATA).exists() {
+            return Cluster::start(3).await;
+        }
+        let mut cluster = programs.unpack(Form::Stopped).await;
+        cluster.restart(&[0]).await;
         cluster
     }
 

@@ -3,7 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use super::{DATA, Form, INTERFACE, KEY, Release, WRITTEN_AT, now_seconds, run, text, url};
+use super::{
+    DATA, Form, INTERFACE, KEY, Release, SYSTEM_TABLES, WRITTEN_AT, now_seconds, run,
+    system_tables, text, url,
+};
 use crate::{Cluster, wait};
 
 /// Creates all files of a release from its two scripts.
@@ -12,6 +15,8 @@ pub async fn record(release: &Release) {
     let has_backups = interface.contains("command duet backup");
     let lines: String = interface.into_iter().map(|name| name + "\n").collect();
     write(&release.0.join(INTERFACE), &lines);
+    let tables = system_tables::describe(&Cluster::start(1).await).await;
+    write(&release.0.join(SYSTEM_TABLES), &(tables.join("\n") + "\n"));
 
     write_data(release, has_backups).await;
     for form in [Form::Stopped]

@@ -7,7 +7,8 @@ mod search_indexes;
 
 use std::path::{Path, PathBuf};
 
-use cluster_tests::release::{Form, INTERFACE, Release};
+use cluster_tests::Cluster;
+use cluster_tests::release::{Form, INTERFACE, Release, SYSTEM_TABLES, system_tables};
 
 /// Returns the directory with those of all releases.
 pub fn directory() -> PathBuf {
@@ -61,9 +62,33 @@ async fn an_encrypted_backup_is_restored_with_its_archived_log() {
 
 #[tokio::test]
 async fn statements_flags_routes_and_metrics_remain() {
-    for release in releases_with(INTERFACE) {
-        let (then, now) = (release.text(INTERFACE), release.interface().await);
-        let lost: Vec<&str> = then.lines().filter(|name| !now.contains(*name)).collect();
-        assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
+    let mut unchecked = releases_with(INTERFACE);
+    unchecked.sort_by_cached_key(|release| release.text("write.txt").len());
+    while let Some(longest) = unchecked.last() {
+        // One run also serves the releases with whose statements this script begins.
+        let (script, now) = (longest.text("write.txt"), longest.interface().await);
+        let has_run = |release: &mut Release| script.starts_with(&release.text("write.txt"));
+        for release in unchecked.extract_if(.., has_run) {
+            let then = release.text(INTERFACE);
+            let lost: Vec<&str> = then.lines().filter(|name| !now.contains(*name)).collect();
+            assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn system_tables_keep_their_columns() {
+    let now = system_tables::describe(&Cluster::start(1).await).await;
+    for release in releases_with(SYSTEM_TABLES) {
+        for then in release.text(SYSTEM_TABLES).lines() {
+            let table = then.split_inclusive(':').next().unwrap();
+            let now = now.iter().find(|line| line.starts_with(table));
+            let now = now.map_or("no such table", String::as_str);
+            assert!(
+                then == now,
+                "{release:?} has\n{then}\nbut this build has\n{now}\n\
+                 which breaks `SELECT *`; put new facts into a new table"
+            );
+        }
     }
 }

@@ -23,7 +23,9 @@ use crate::support::history::assert_history;
 /// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
 /// The latest release, whose scripts use everything that it can store.
-const LATEST: &str = "f516a101";
+const LATEST: &str = "b694e21f";
+/// Variable with the path of the server of f516a101, the last release before version 13 of apply.
+const F516A101: &str = "DUET_F516A101_BIN";
 const WRITERS: u32 = 6;
 /// Number of acknowledged writes between two steps. They need more than [`MARK`] log entries.
 const BETWEEN_STEPS: u64 = 600;
@@ -32,8 +34,18 @@ const MARK: u64 = 256;
 
 #[tokio::test]
 async fn a_rolling_upgrade_from_an_older_build_under_load() {
+    upgrade_under_load(OLD).await;
+}
+
+#[tokio::test]
+async fn a_rolling_upgrade_from_f516a101_under_load() {
+    upgrade_under_load(F516A101).await;
+}
+
+/// Upgrades three nodes from the server that this variable names.
+async fn upgrade_under_load(variable: &str) {
     let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.set_server(binary::of_full_tier(variable));
     cluster.bootstrap().await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -72,13 +84,23 @@ async fn a_rolling_upgrade_from_an_older_build_under_load() {
     assert_same_state(&cluster).await;
 }
 
-/// Each build leads in turn, and the other one must compute the same state from its entries.
 #[tokio::test]
 async fn two_builds_agree_on_everything_that_the_older_one_stores() {
+    assert_agreement(OLD, LATEST).await;
+}
+
+#[tokio::test]
+async fn this_build_and_f516a101_agree_on_everything_that_it_stores() {
+    assert_agreement(F516A101, "f516a101").await;
+}
+
+/// Runs the scripts of a release on this build and the server that the variable names. Each build
+/// leads in turn, and the other one must compute the same state from its entries.
+async fn assert_agreement(variable: &str, commit: &str) {
     let mut cluster = Cluster::describe(2, &[]);
-    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(variable)));
     cluster.bootstrap().await;
-    let release = Release(crate::releases::directory().join(LATEST));
+    let release = Release(crate::releases::directory().join(commit));
     let ids = cluster.ids().await;
     for (leader, script) in [(ids[0], "write.txt"), (ids[1], "read.txt")] {
         cluster.client().transfer_leader(leader).await.unwrap();
@@ -121,7 +143,7 @@ const IN_VANCOUVER: &str = "
 #[tokio::test]
 async fn new_time_zones_apply_once_all_members_have_them() {
     let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.set_server(binary::of_full_tier(F516A101));
     cluster.bootstrap().await;
     let root = cluster.root().await;
     root.ok(IN_VANCOUVER).await;
@@ -154,7 +176,7 @@ async fn new_time_zones_apply_once_all_members_have_them() {
 #[tokio::test]
 async fn a_job_of_the_older_build_has_children_and_a_cap_after_the_upgrade() {
     let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.set_server(binary::of_full_tier(F516A101));
     cluster.bootstrap().await;
     let (root, first) = (cluster.root().await, cluster.ids().await[0]);
     root.ok(&SCHEMA.replace("{ns}", "public")).await;

@@ -1,9 +1,10 @@
-//! The files of a release stay when their uses are indexed and their chunks move.
+//! The files of a release stay when their uses are indexed and their chunks move, and in a bucket.
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use cluster_tests::release::{Form, Release};
-use cluster_tests::{chunks, sound, wait};
+use cluster_tests::{binary, chunks, sound, wait};
 
 #[tokio::test]
 async fn the_files_of_a_release_survive_their_migration_and_the_sweeps_after_it() {
@@ -29,4 +30,28 @@ async fn the_files_of_a_release_survive_their_migration_and_the_sweeps_after_it(
     let then = downloads(&release.text(Form::Stopped.answers()));
     assert_eq!(then.len(), 4);
     assert_eq!(downloads(&release.run(&cluster, "read.txt").await), then);
+}
+
+#[tokio::test]
+async fn the_files_that_a_release_has_moved_to_a_bucket_are_served_and_come_home() {
+    let release = Release(super::directory().join("b694e21f/bucket"));
+    let mut cluster = release.unpack(Form::Stopped).await;
+    // The stored location is the directory `bucket` in the node's working directory.
+    let (server, duet) = (cluster.directory().join("server"), binary::duet());
+    let (directory, duet) = (cluster.directory().display(), duet.display());
+    let script = format!("#!/bin/sh\ncd '{directory}' && exec '{duet}' \"$@\"\n");
+    std::fs::write(&server, script).unwrap();
+    std::fs::set_permissions(&server, PermissionsExt::from_mode(0o755)).unwrap();
+    cluster.set_server(server);
+    cluster.restart(&[0]).await;
+    let data = cluster.nodes()[0].data_dir();
+    assert!(chunks::stored(&data).is_empty());
+    let answers = release.text(Form::Stopped.answers());
+    assert_eq!(release.run(&cluster, "read.txt").await, answers);
+
+    cluster.root().await.ok("ALTER SYSTEM RESET files_to").await;
+    let are_home = async || (chunks::stored(&data).len() == 3).then_some(());
+    wait::until("all chunks are home", Duration::from_secs(60), are_home).await;
+    assert_eq!(release.run(&cluster, "read.txt").await, answers);
+    sound::assert_sound(&cluster).await;
 }

@@ -3,6 +3,8 @@
 // The Rust programs are part of this binary, so that they need no build of their own.
 #[path = "../../../releases/5024a059/programs/program.rs"]
 mod of_5024a059;
+#[path = "../../../releases/b694e21f/programs/program.rs"]
+mod of_b694e21f;
 #[path = "../../../releases/f516a101/programs/program.rs"]
 mod of_f516a101;
 #[path = "../../../releases/5024a059/programs/tools.rs"]
@@ -10,12 +12,13 @@ mod tools_of_5024a059;
 
 use std::fs;
 
-use cluster_tests::{Cluster, ROOT_PASSWORD};
+use cluster_tests::release::Release;
+use cluster_tests::{Cluster, ROOT_PASSWORD, sound};
 use tokio::process::Command;
 
 use super::releases_with;
 use crate::postgres::clients;
-use crate::sdk::{interpreter, root, run_with, run_with_cluster};
+use crate::sdk::{interpreter, root, run_with};
 
 #[tokio::test]
 async fn rust_of_5024a059() {
@@ -41,13 +44,22 @@ async fn rust_of_f516a101() {
 }
 
 #[tokio::test]
+async fn rust_of_b694e21f() {
+    let release = Release(super::directory().join("b694e21f"));
+    let cluster = release.cluster_for_program().await;
+    let done = of_b694e21f::run(&cluster.urls(), ROOT_PASSWORD).await;
+    done.unwrap();
+    sound::assert_sound(&cluster).await;
+}
+
+#[tokio::test]
 async fn python() {
     const PROGRAM: &str = "programs/program.py";
     for release in releases_with(PROGRAM) {
         let mut python = interpreter();
         python.arg(release.0.join(PROGRAM));
         python.env("PYTHONPATH", root().join("sdk/python/src"));
-        run_with_cluster(python).await;
+        run_with(release.cluster_for_program().await, python).await;
     }
 }
 
@@ -60,7 +72,7 @@ async fn typescript() {
         let status = compile.arg("--outDir").arg(compiled.path()).status().await;
         assert!(status.unwrap().success(), "{release:?} has type errors");
 
-        let mut cluster = Cluster::start(3).await;
+        let mut cluster = release.cluster_for_program().await;
         for file in fs::read_dir(compiled.path()).unwrap() {
             let path = file.unwrap().path();
             println!("{release:?}: {}", path.display());

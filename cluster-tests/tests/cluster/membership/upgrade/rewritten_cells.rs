@@ -18,7 +18,7 @@ const OF_FIRST: &str = "df3f619804a92fdb4057192dc43dd748ea778adc52bc498ce80524c0
 #[tokio::test]
 async fn restores_and_exports_survive_rewritten_cells() {
     let mut cluster = Cluster::describe(1, &[]);
-    cluster.set_server(binary::of_full_tier(super::OLD));
+    cluster.set_server(binary::of_full_tier(super::F516A101));
     cluster.bootstrap().await;
     let (root, url) = (cluster.root().await, cluster.urls().remove(0));
     root.ok(SCHEMA).await;

@@ -178,17 +178,19 @@ jobs:
   npm:
     needs: publish
     runs-on: ubuntu-24.04
+    permissions:
+      # npm trusts this workflow, so it needs no token.
+      id-token: write
     steps:
       - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
+      # Trusted publishing needs npm 11.5.1 or newer, which comes with this version.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 24
           registry-url: https://registry.npmjs.org
       - name: Publish
-        env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
           version="${GITHUB_REF_NAME#v}"
           if [[ "$version" == *-* ]]; then tag=next; else tag=latest; fi
@@ -196,6 +198,10 @@ jobs:
           for file in duetdb-server-[a-z]*.tgz duetdb-server-[0-9]*.tgz duetdb-[0-9]*.tgz; do
             # A repeated job continues where it has failed.
             if [[ -z "$(npm view "${file%-"$version".tgz}@$version" version 2>/dev/null)" ]]; then
-              npm publish --tag "$tag" "./$file"
+              rm -rf package && tar -x -z -f "$file"
+              # npm accepts a package only if it names the repository that publishes it.
+              npm pkg set --prefix package repository.type=git \
+                "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+              npm publish --ignore-scripts --tag "$tag" ./package
             fi
           done

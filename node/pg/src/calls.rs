@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service::admission::{Admission, Edge};
@@ -29,28 +30,30 @@ pub async fn create_public(admission: &Admission) -> Result<()> {
 }
 
 /// Runs a statement of the server itself, with the rights of `root`.
-pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()> {
-    let request = SqlRequest {
-        sql: Some(statement),
-        ..SqlRequest::default()
-    };
-    let call = Call {
-        // The server acts for itself, so there is no token with credentials.
-        caller: Some(Caller {
-            user: ROOT.into(),
-            issued_at: i64::MAX,
-            credentials: None,
-            expires_at: None,
-            ip: None,
-            claims: None,
-        }),
-        ..call(Sql::OPERATION, &request)?
-    };
-    let local = IpAddr::from([127, 0, 0, 1]);
-    let (edge, _slot) = admission
-        .admit_in_session(Some(ROOT), local, call.deadline.at())
-        .await?;
-    edge.dispatcher.serve(call).await.check_status()
+pub fn run_as_root(admission: &Admission, statement: String) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let request = SqlRequest {
+            sql: Some(statement),
+            ..SqlRequest::default()
+        };
+        let call = Call {
+            // The server acts for itself, so there is no token with credentials.
+            caller: Some(Caller {
+                user: ROOT.into(),
+                issued_at: i64::MAX,
+                credentials: None,
+                expires_at: None,
+                ip: None,
+                claims: None,
+            }),
+            ..call(Sql::OPERATION, &request)?
+        };
+        let local = IpAddr::from([127, 0, 0, 1]);
+        let (edge, _slot) = admission
+            .admit_in_session(Some(ROOT), local, call.deadline.at())
+            .await?;
+        edge.dispatcher.serve(call).await.check_status()
+    })
 }
 
 /// A user who has logged in.
@@ -96,9 +99,15 @@ impl Client {
         body: &(impl Serialize + Sync),
     ) -> Result<(T, LogIndex)> {
         let call = self.own(call(operation, body)?);
-        let (edge, _slot) = self.admit(&call).await?;
-        let reply = edge.dispatcher.serve(call).await;
+        let reply = self.serve(call).await?;
         Ok((answer(&reply)?, reply.index))
+    }
+
+    fn serve(&self, call: Call) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move {
+            let (edge, _slot) = self.admit(&call).await?;
+            Ok(edge.dispatcher.serve(call).await)
+        })
     }
 }
 

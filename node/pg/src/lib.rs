@@ -4,6 +4,9 @@
 //! messages, and [`session`] runs the statements through the SQL service, so they have the same
 //! results, limits and permissions as over HTTP. A namespace is a schema.
 //!
+//! A function that awaits a service returns a `BoxFuture`. The compiler would otherwise examine the
+//! types of that service again for each of pgwire's methods; see [`types::erased`].
+//!
 //! This crate does not know HTTP, the configuration, or how connections are accepted.
 
 // The proof that the services are `Send` passes through the nested types of the SQL parser.

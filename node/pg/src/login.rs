@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pgwire::api::auth::mechanism::{AuthMechanism, AuthState};
 use pgwire::api::auth::sasl::scram::{
     ScramSecret, ScramServerAuth, ScramServerAuthWaitingForClientFinal,
@@ -111,7 +112,7 @@ impl AuthMechanism<Session> for Login {
             Some(Step::Proof(waiting, claim)) => {
                 let proof = message.into_sasl_response()?.data;
                 let ip = client.socket_addr().ip();
-                let check = move || waiting.on_client_final_message(&proof);
+                let check = Box::new(move || waiting.on_client_final_message(&proof));
                 let answer = self.check_proof(ip, check).await.map_err(fatal)?;
                 let answer = answer.map_err(|error| match error {
                     PgWireError::InvalidPassword(_) => fatal(wrong_password(user(client))),
@@ -138,82 +139,94 @@ impl Login {
         }
     }
 
-    async fn challenge(&self, user: &str, ip: IpAddr) -> Result<Option<Challenge>> {
-        let deadline = deadline();
-        let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
-        edge.dispatcher.auth().challenge(user, deadline).await
+    fn challenge<'a>(
+        &'a self,
+        user: &'a str,
+        ip: IpAddr,
+    ) -> BoxFuture<'a, Result<Option<Challenge>>> {
+        Box::pin(async move {
+            let deadline = deadline();
+            let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
+            edge.dispatcher.auth().challenge(user, deadline).await
+        })
     }
 
     /// Runs `check`, which verifies the client's SCRAM proof, within the limits for password
     /// checks.
-    async fn check_proof(
+    fn check_proof(
         &self,
         ip: IpAddr,
-        check: impl FnOnce() -> PgWireResult<String> + Send,
-    ) -> Result<PgWireResult<String>> {
-        let deadline = deadline();
-        let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
-        let auth = edge.dispatcher.auth();
-        auth.check_proof(ip, deadline, check).await
+        check: Box<dyn FnOnce() -> PgWireResult<String> + Send>,
+    ) -> BoxFuture<'_, Result<PgWireResult<String>>> {
+        Box::pin(async move {
+            let deadline = deadline();
+            let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
+            let auth = edge.dispatcher.auth();
+            auth.check_proof(ip, deadline, check).await
+        })
     }
 
     /// Checks a password that the client has sent. Returns the user, and the log index at which the
     /// account was read.
-    async fn check_password(
-        &self,
-        client: &(dyn ClientInfo + Send + Sync),
+    fn check_password<'a>(
+        &'a self,
+        client: &'a (dyn ClientInfo + Send + Sync),
         password: String,
-    ) -> Result<(Caller, LogIndex)> {
-        let (user, ip) = (user(client), client.socket_addr().ip());
-        let request = wire::auth::LoginRequest {
-            user: user.to_owned(),
-            password,
-        };
-        let call = Call {
-            client: Some(ip),
-            ..call(PasswordLogin::OPERATION, &request)?
-        };
-        let deadline = call.deadline.at();
-        let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
-        let reply = edge.dispatcher.serve(call).await;
-        let response: wire::auth::LoginResponse = match answer(&reply) {
-            Err(error) if error.code == ErrorCode::InvalidCredentials => {
-                return Err(wrong_password(user));
-            }
-            response => response?,
-        };
-        let (auth, token) = (edge.dispatcher.auth(), &response.access_token);
-        let caller = auth.caller(token, TokenType::Access, ip, deadline).await?;
-        Ok((caller, reply.index))
+    ) -> BoxFuture<'a, Result<(Caller, LogIndex)>> {
+        Box::pin(async move {
+            let (user, ip) = (user(client), client.socket_addr().ip());
+            let request = wire::auth::LoginRequest {
+                user: user.to_owned(),
+                password,
+            };
+            let call = Call {
+                client: Some(ip),
+                ..call(PasswordLogin::OPERATION, &request)?
+            };
+            let deadline = call.deadline.at();
+            let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
+            let reply = edge.dispatcher.serve(call).await;
+            let response: wire::auth::LoginResponse = match answer(&reply) {
+                Err(error) if error.code == ErrorCode::InvalidCredentials => {
+                    return Err(wrong_password(user));
+                }
+                response => response?,
+            };
+            let (auth, token) = (edge.dispatcher.auth(), &response.access_token);
+            let caller = auth.caller(token, TokenType::Access, ip, deadline).await?;
+            Ok((caller, reply.index))
+        })
     }
 
     /// Returns the session of a user who has logged in. `seen` is the log index at which the
     /// account was read. `last` is the message that ends the authentication, if there is one.
-    async fn finish(
-        &self,
-        client: &(dyn ClientInfo + Send + Sync),
+    fn finish<'a>(
+        &'a self,
+        client: &'a (dyn ClientInfo + Send + Sync),
         caller: Caller,
         seen: LogIndex,
         last: Option<Authentication>,
-    ) -> PgWireResult<AuthState<Session>> {
-        let ip = client.socket_addr().ip();
-        reserve::check_connection(|| self.admission.roles().of(&caller.user)).map_err(fatal)?;
-        let mut settings = startup::settings(client.metadata());
-        let deadline = Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS);
-        let edge = self.admission.opened(deadline).await.map_err(fatal)?;
-        let defaults = edge.dispatcher.session_defaults(seen, deadline).await;
-        for (name, value) in defaults.map_err(fatal)? {
-            settings.entry(name.to_owned()).or_insert(value);
-        }
-        let client = Client {
-            admission: Arc::clone(&self.admission),
-            caller,
-            ip,
-        };
-        let session = Session::new(client, &self.memory, settings, seen);
-        Ok(AuthState::Ok {
-            final_message: last,
-            identity: Some(session.map_err(fatal)?),
+    ) -> BoxFuture<'a, PgWireResult<AuthState<Session>>> {
+        Box::pin(async move {
+            let ip = client.socket_addr().ip();
+            reserve::check_connection(|| self.admission.roles().of(&caller.user)).map_err(fatal)?;
+            let mut settings = startup::settings(client.metadata());
+            let deadline = Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS);
+            let edge = self.admission.opened(deadline).await.map_err(fatal)?;
+            let defaults = edge.dispatcher.session_defaults(seen, deadline).await;
+            for (name, value) in defaults.map_err(fatal)? {
+                settings.entry(name.to_owned()).or_insert(value);
+            }
+            let client = Client {
+                admission: Arc::clone(&self.admission),
+                caller,
+                ip,
+            };
+            let session = Session::new(client, &self.memory, settings, seen);
+            Ok(AuthState::Ok {
+                final_message: last,
+                identity: Some(session.map_err(fatal)?),
+            })
         })
     }
 }

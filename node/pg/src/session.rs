@@ -117,23 +117,25 @@ impl Session {
     ///
     /// # Errors
     /// Those of the parser, unless the transaction has failed, which is reported instead.
-    pub async fn parse<'a>(&self, text: &'a str) -> PgWireResult<Sent<'a>> {
+    pub async fn parse<'a>(&'a self, text: &'a str) -> PgWireResult<Sent<'a>> {
         match self.parsed(text).await {
             Ok(sent) => Ok(sent),
             Err(error) => self.state.lock().await.check(None).and(Err(of(error))),
         }
     }
 
-    async fn parsed<'a>(&self, text: &'a str) -> Result<Sent<'a>> {
-        let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
-        let edge = self.client.admission.opened(deadline).await?;
-        let (sql, user) = (edge.dispatcher.sql(), &self.client.caller.user);
-        sql.admit_text(text, false, user, deadline).await?;
-        let sent = Sent::new(text, sql.parse(text, user, deadline).await?)?;
-        if !matches!(sent.action, Action::Service) {
-            sql.admit_text(text, true, user, deadline).await?;
-        }
-        Ok(sent)
+    fn parsed<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Sent<'a>>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+            let edge = self.client.admission.opened(deadline).await?;
+            let (sql, user) = (edge.dispatcher.sql(), &self.client.caller.user);
+            sql.admit_text(text, false, user, deadline).await?;
+            let sent = Sent::new(text, sql.parse(text, user, deadline).await?)?;
+            if !matches!(sent.action, Action::Service) {
+                sql.admit_text(text, true, user, deadline).await?;
+            }
+            Ok(sent)
+        })
     }
 
     /// Parses and runs one statement, whose columns are not described to the client.
@@ -729,37 +731,39 @@ impl Session {
     }
 
     /// Serves a call of the client's user. The reply can be an error.
-    async fn serve(
-        &self,
-        state: &mut SessionState,
+    fn serve<'a>(
+        &'a self,
+        state: &'a mut SessionState,
         call: Call,
         deadline_ms: u64,
         extension_ms: u64,
-    ) -> Result<Reply> {
-        let timeout = Duration::from_millis(deadline_ms);
-        let call = self.client.own(Call {
-            min_index: state.seen,
-            session: state.session(self.backend_pid),
-            traceparent: state.traceparent.clone(),
-            deadline: Deadline::extensible(Instant::now() + timeout, timeout, extension_ms),
-            ..call
-        });
-        let (edge, mut slot) = self.client.admit(&call).await?;
-        slot.hold_body(call.size())?;
-        let served = edge.dispatcher.serve(call);
-        let mut reply = match deadline_ms > DEADLINE_DEFAULT_MS {
-            false => served.await,
-            true => tokio::select! {
-                biased;
-                reply = served => reply,
-                error = edge.dispatcher.unavailable().boxed() => return Err(error),
-            },
-        };
-        state.seen = state.seen.max(reply.index);
-        if !reply.numbers.is_empty() {
-            state.numbers = std::mem::take(&mut reply.numbers);
-        }
-        Ok(reply)
+    ) -> BoxFuture<'a, Result<Reply>> {
+        Box::pin(async move {
+            let timeout = Duration::from_millis(deadline_ms);
+            let call = self.client.own(Call {
+                min_index: state.seen,
+                session: state.session(self.backend_pid),
+                traceparent: state.traceparent.clone(),
+                deadline: Deadline::extensible(Instant::now() + timeout, timeout, extension_ms),
+                ..call
+            });
+            let (edge, mut slot) = self.client.admit(&call).await?;
+            slot.hold_body(call.size())?;
+            let served = edge.dispatcher.serve(call);
+            let mut reply = match deadline_ms > DEADLINE_DEFAULT_MS {
+                false => served.await,
+                true => tokio::select! {
+                    biased;
+                    reply = served => reply,
+                    error = edge.dispatcher.unavailable().boxed() => return Err(error),
+                },
+            };
+            state.seen = state.seen.max(reply.index);
+            if !reply.numbers.is_empty() {
+                state.numbers = std::mem::take(&mut reply.numbers);
+            }
+            Ok(reply)
+        })
     }
 }
 

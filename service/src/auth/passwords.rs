@@ -9,9 +9,9 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use argon2::{Argon2, Params};
 use types::limits::{PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::ScramVerifier;
 use types::{Error, ErrorCode, Result};
@@ -55,8 +55,22 @@ fn check_length(password: &str) -> Result<()> {
     ))
 }
 
+/// Returns true if new hashes and verifiers may be weak, which saves tests much time. A release
+/// ignores the variable. A stored hash names its own cost, so every build verifies every hash.
+pub(super) fn is_cheap() -> bool {
+    cfg!(debug_assertions) && std::env::var_os("DUET_TEST_CHEAP_HASHES").is_some_and(|on| on == "1")
+}
+
 fn hash(password: &str) -> Result<String> {
-    Argon2::default()
+    hash_with(password, is_cheap())
+}
+
+fn hash_with(password: &str, is_cheap: bool) -> Result<String> {
+    let params = match is_cheap {
+        true => Params::new(Params::MIN_M_COST, 1, 1, None).expect("these are the lowest costs"),
+        false => Params::DEFAULT,
+    };
+    Argon2::from(params)
         .hash_password(password.as_bytes())
         .map(|hash| hash.to_string())
         .map_err(|e| {
@@ -354,6 +368,15 @@ mod tests {
         assert!(!verify("", ""));
         // Only hashing takes more than some microseconds.
         assert!(started.elapsed() > Duration::from_millis(1));
+    }
+
+    #[test]
+    fn a_hash_is_verified_at_its_own_cost() {
+        for (is_cheap, cost) in [(false, "$m=19456,t=2,p=1$"), (true, "$m=8,t=1,p=1$")] {
+            let hash = hash_with("correct horse 9", is_cheap).expect("hashes");
+            assert!(hash.contains(cost), "{hash}");
+            assert!(verify("correct horse 9", &hash) && !verify("correct horse 8", &hash));
+        }
     }
 
     #[test]

@@ -16,6 +16,8 @@ use types::schema::ScramVerifier;
 /// Iterations of PBKDF2 for new verifiers. Clients repeat them at every login. Some drivers refuse
 /// more than 100,000.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).expect("this is not 0");
+/// Iterations in tests: the lowest number that RFC 7677 allows, and that all drivers accept.
+const CHEAP_ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("this is not 0");
 /// Length of a salt, as in PostgreSQL.
 const SALT_BYTES: usize = 16;
 /// Start of a verifier's text.
@@ -37,7 +39,14 @@ pub struct Verifier {
 /// Returns the verifier of a password, with a new salt. Takes about 20 ms of CPU time.
 pub fn verifier(password: &str) -> ScramVerifier {
     let salt = rand::rng().random::<[u8; SALT_BYTES]>();
-    Verifier::derive(password, &salt, ITERATIONS).text()
+    Verifier::derive(password, &salt, iterations()).text()
+}
+
+fn iterations() -> NonZeroU32 {
+    match super::passwords::is_cheap() {
+        true => CHEAP_ITERATIONS,
+        false => ITERATIONS,
+    }
 }
 
 impl Verifier {
@@ -73,7 +82,7 @@ impl Verifier {
         salt.truncate(SALT_BYTES);
         Verifier {
             salt,
-            iterations: ITERATIONS,
+            iterations: iterations(),
             stored_key: part("stored key"),
             server_key: part("server key"),
         }

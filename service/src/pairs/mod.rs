@@ -16,6 +16,7 @@ mod steps;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use storage::keys::Kind;
 
@@ -25,6 +26,8 @@ use self::summary::Summary;
 
 /// Number of tests among which the pairs of a tier are divided.
 const PARTS: usize = 4;
+/// The gate checks one in this many pairs of the cases that are not marked as extra.
+const SAMPLED: u64 = 10;
 
 /// The outcome of a pair of writes, as far as clients can observe it.
 #[derive(Debug, PartialEq)]
@@ -115,7 +118,7 @@ impl Pairs {
         let pairs = cases.iter().flat_map(|a| cases.iter().map(move |b| (a, b)));
         let pairs = pairs.filter(|(a, b)| {
             let share_state = a.state == b.state || a.state.is_empty() || b.state.is_empty();
-            share_state && is_full == (a.is_extra || b.is_extra)
+            share_state && is_full != is_in_sample(a, b)
         });
         let (mut count, mut failures) = (0, Vec::new());
         for (first, second) in pairs.skip(part).step_by(PARTS) {
@@ -133,6 +136,25 @@ impl Pairs {
             failures.join("\n")
         );
     }
+}
+
+/// Returns true if the gate checks a pair. A new case does not change the choice of other pairs.
+fn is_in_sample(first: &Case, second: &Case) -> bool {
+    let mut hasher = DefaultHasher::new();
+    let seed = variable("PAIRS_SEED").unwrap_or(0);
+    (seed, first.to_string(), second.to_string()).hash(&mut hasher);
+    !first.is_extra && !second.is_extra && hasher.finish().is_multiple_of(SAMPLED)
+}
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+/// Returns the first seed for a test of the full tier, which is new in each run.
+fn new_seed() -> u64 {
+    let seed = variable("SEQUENCES_SEED").unwrap_or_else(|| rand::random_range(1_000..1_000_000));
+    println!("SEQUENCES_SEED={seed}");
+    seed
 }
 
 impl Outcome {

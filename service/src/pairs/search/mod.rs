@@ -116,7 +116,7 @@ fn seeded_searches_return_the_rows_of_a_scan() {
 #[test]
 #[ignore = "full tier"]
 fn further_seeded_searches_return_the_rows_of_a_scan() {
-    explore(4..40);
+    explore((super::new_seed()..).take(36));
 }
 
 fn play(name: &str) {

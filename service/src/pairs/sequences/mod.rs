@@ -20,8 +20,8 @@ use self::ledger::Ledger;
 use self::queues::Reached;
 use self::states::States;
 use super::database::{Attempt, Database, Reply};
-use super::groups;
 use super::script::{Action, Case};
+use super::{groups, new_seed, variable};
 
 /// A theme can take this many times its number of seeds until each option has succeeded.
 const PATIENCE: u64 = 5;
@@ -128,72 +128,113 @@ fn shrink(empty: &Database, mut lines: Vec<Line>, mut problem: String) -> String
     format!("{problem:.600}\n{}", shown.collect::<Vec<_>>().join("\n"))
 }
 
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap())
+/// Runs sequences of a theme, and counts how often its options succeed.
+struct Explorer {
+    theme: Theme,
+    empty: Database,
+    /// For each option and situation, its name, the number of successes and the last other result.
+    counts: Vec<(String, u32, String)>,
 }
 
-/// Runs this many sequences, and more until each option has succeeded. The variables in
-/// docs/testing/sequences.md select other seeds and a duration.
-fn explore(name: &str, seeds: u64) {
-    let (theme, empty, began) = (Theme::read(name), Database::new(), Instant::now());
-    let (first, duration) = (
-        variable("SEQUENCES_SEED").unwrap_or(0),
-        variable("SEQUENCES_SECONDS"),
-    );
-    // For each option and situation, the number of successes and the last other result.
-    let names = [&theme.options[..], &theme.situations].concat();
-    let mut counts = vec![(0, String::new()); names.len()];
-    let mut done = 0;
-    while match duration {
-        Some(seconds) => began.elapsed() < Duration::from_secs(seconds),
-        None => done < seeds || (done < PATIENCE * seeds && counts.iter().any(|of| of.0 == 0)),
-    } {
-        let (seed, lines) = (first + done, theme.generate(first + done));
-        let result = Run::all(&empty, &lines, &mut |line, reply, has_written| {
+impl Explorer {
+    fn new(name: &str) -> Explorer {
+        let theme = Theme::read(name);
+        let names = theme.options.iter().chain(&theme.situations);
+        Explorer {
+            counts: names.map(|of| (of.clone(), 0, String::new())).collect(),
+            theme,
+            empty: Database::new(),
+        }
+    }
+
+    fn run(&mut self, seed: u64) {
+        let (lines, empty, counts) = (self.theme.generate(seed), &self.empty, &mut self.counts);
+        let result = Run::all(empty, &lines, &mut |line, reply, has_written| {
             for option in &line.options {
                 match has_written {
-                    true => counts[*option].0 += 1,
-                    false => counts[*option].1 = format!("{reply:?}"),
+                    true => counts[*option].1 += 1,
+                    false => counts[*option].2 = format!("{reply:?}"),
                 }
             }
         });
         let reached = result
-            .unwrap_or_else(|problem| panic!("seed {seed}: {}", shrink(&empty, lines, problem)));
-        for (name, count) in names.iter().zip(&mut counts).skip(theme.options.len()) {
-            count.0 += u32::from(reached.contains(name.as_str()));
+            .unwrap_or_else(|problem| panic!("seed {seed}: {}", shrink(empty, lines, problem)));
+        for (name, count, _) in counts.iter_mut().skip(self.theme.options.len()) {
+            *count += u32::from(reached.contains(name.as_str()));
         }
-        done += 1;
     }
-    let mut never = Vec::new();
-    for (option, (count, other)) in names.iter().zip(counts) {
+
+    /// Returns the options and situations that have never succeeded.
+    fn missing(&self) -> Vec<String> {
+        let missing = self.counts.iter().filter(|(_, count, _)| *count == 0);
+        let describe = |(name, _, other): &(String, u32, String)| format!("{name}: {other:.200}");
+        missing.map(describe).collect()
+    }
+}
+
+/// Runs the first sequences, which must reach at least half of the theme.
+fn sample(name: &str, seeds: u64) {
+    let mut explorer = Explorer::new(name);
+    (0..seeds).for_each(|seed| explorer.run(seed));
+    let (missing, all) = (explorer.missing(), explorer.counts.len());
+    println!("{} of {all} options have succeeded", all - missing.len());
+    assert!(2 * missing.len() <= all, "{}", missing.join("\n"));
+}
+
+/// Runs this many new sequences, or as many as `SEQUENCES_SECONDS` allows. Fixed ones follow until
+/// each option has succeeded, so that this does not depend on luck.
+fn explore(name: &str, seeds: u64) {
+    let (mut explorer, first, began) = (Explorer::new(name), new_seed(), Instant::now());
+    let duration = variable("SEQUENCES_SECONDS").map(Duration::from_secs);
+    let goes_on = |seed: &u64| duration.map_or(*seed < first + seeds, |of| began.elapsed() < of);
+    for seed in (first..).take_while(goes_on) {
+        explorer.run(seed);
+    }
+    for seed in 0..PATIENCE * seeds {
+        if explorer.missing().is_empty() {
+            break;
+        }
+        explorer.run(seed);
+    }
+    for (option, count, _) in &explorer.counts {
         println!("{count:6} {option}");
-        never.extend((count == 0).then(|| format!("{option}: {other:.200}")));
     }
-    println!("{done} sequences of {name}");
+    let never = explorer.missing();
     assert!(never.is_empty(), "never succeeded:\n{}", never.join("\n"));
 }
 
+/// Defines the tests of the themes, each with its number of seeds in the gate and in the full tier.
 macro_rules! themes {
-    ($($name:ident: $seeds:literal,)*) => {
+    ($($name:ident: $gate:literal, $full:literal;)*) => {
         const THEMES: &[&str] = &[$(stringify!($name)),*];
         $(
             #[test]
             fn $name() {
-                explore(stringify!($name), $seeds);
+                sample(stringify!($name), $gate);
             }
         )*
+
+        mod further {
+            $(
+                #[test]
+                #[ignore = "full tier"]
+                fn $name() {
+                    super::explore(stringify!($name), $full);
+                }
+            )*
+        }
     };
 }
 
 themes! {
-    jobs: 500,
-    children: 80,
-    operators: 400,
-    sources: 300,
-    tables: 80,
-    objects: 100,
-    owners: 25,
-    searches: 10,
+    jobs: 40, 500;
+    children: 8, 80;
+    operators: 30, 400;
+    sources: 25, 300;
+    tables: 8, 80;
+    objects: 10, 100;
+    owners: 4, 25;
+    searches: 2, 10;
 }
 
 /// Version 12 of apply has these faults, and old entries keep their meaning.

@@ -1,5 +1,7 @@
+import os
 import re
 import uuid
+from random import Random
 
 import pytest
 from opentelemetry import trace
@@ -9,6 +11,26 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from duetdb import Client
 from harness import PASSWORD, ROOT, URLS
+
+# The parameter by which the names of two twins differ.
+CLIENT = re.compile(r"(?<=[\[-])(threads|asyncio)(?=[\]-])")
+
+
+def pytest_collection_modifyitems(config, items):
+    """Keeps one of the two tests for threads and asyncio, unless this is the full tier.
+
+    DUET_TEST_SEED selects other ones.
+    """
+    if "DUET_TEST_FULL" in os.environ:
+        return
+    seed = os.environ.get("DUET_TEST_SEED", "0")
+    twins = {}
+    for item in items:
+        twins.setdefault(CLIENT.sub("", item.nodeid), []).append(item)
+    pairs = {case: pair for case, pair in twins.items() if len(pair) == 2}
+    left_out = [Random(f"{seed} {case}").choice(pair) for case, pair in pairs.items()]
+    items[:] = [item for item in items if item not in left_out]
+    config.hook.pytest_deselected(items=left_out)
 
 
 @pytest.fixture

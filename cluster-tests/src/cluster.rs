@@ -1,12 +1,11 @@
 //! Starts a cluster of several nodes, and checks their logs at the end of a test.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::sync::Mutex;
 
 use crate::bucket::Bucket;
 use crate::lab::{Namespaces, Network, Proxy, Relays};
@@ -16,6 +15,8 @@ use crate::{Api, Metrics, ROOT_PASSWORD, User, wait};
 /// Free space in bytes below which a node outside the lab reports a full disk. It is small, so that
 /// these tests do not depend on the machine's free space.
 const SMALL_RESERVE_BYTES: &str = "67108864";
+/// Makes nodes hash passwords at the real cost. Those of tests otherwise use the lowest.
+pub const REAL_HASHES: (&str, &str) = ("DUET_TEST_CHEAP_HASHES", "0");
 /// Longest time until all nodes are voters and know their leader.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a command that waits for a node to join.
@@ -47,22 +48,7 @@ pub struct Cluster {
     expected_errors: Vec<String>,
 }
 
-/// The cluster that [`Cluster::shared`] returns. It stops when no test uses it any more.
-static SHARED: Mutex<Weak<Cluster>> = Mutex::const_new(Weak::new());
-
 impl Cluster {
-    /// Returns a cluster of three nodes that the tests of this process share. A test may use it if
-    /// it stops no node and has a namespace of its own. nextest gives each test its own process.
-    pub async fn shared() -> Arc<Cluster> {
-        let mut shared = SHARED.lock().await;
-        if let Some(cluster) = shared.upgrade() {
-            return cluster;
-        }
-        let cluster = Arc::new(Cluster::start(3).await);
-        *shared = Arc::downgrade(&cluster);
-        cluster
-    }
-
     /// Starts a cluster for one test, with the default configuration.
     pub async fn start(nodes: usize) -> Cluster {
         Cluster::start_with(nodes, &[]).await
@@ -573,6 +559,7 @@ fn environment(more: &[(&str, &str)]) -> Vec<(String, String)> {
     let all = [
         ("DUET_ROOT_PASSWORD", ROOT_PASSWORD),
         ("DUET_CLUSTER_SECRET", "between us nodes"),
+        (REAL_HASHES.0, "1"),
     ];
     let all = all.iter().chain(more);
     all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))

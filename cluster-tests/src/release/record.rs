@@ -7,6 +7,7 @@ use super::{
     DATA, Form, INTERFACE, KEY, Release, SYSTEM_TABLES, WRITTEN_AT, now_seconds, run,
     system_tables, text, url,
 };
+use crate::cluster::REAL_HASHES;
 use crate::{Cluster, wait};
 
 /// Creates all files of a release from its two scripts.
@@ -30,7 +31,7 @@ pub async fn record(release: &Release) {
 
 /// Runs `write.txt` on a single node, and packs its data in every form.
 async fn write_data(release: &Release, has_backups: bool) {
-    let mut cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start_with(1, &[REAL_HASHES]).await;
     let kept = cluster.directory().join("kept");
     fs::create_dir(&kept).expect("the temporary directory is writable");
     let place = |form: Form| kept.join(form.name());

@@ -1,4 +1,4 @@
-//! Runs the tests of the SDKs, which are written in their own languages, with three nodes.
+//! Runs the tests of the SDKs, which are written in their own languages, with real nodes.
 //!
 //! The tests find the nodes in `DUET_URL`, and `root` in `DUET_USER` and `DUET_PASSWORD`. To inject
 //! a fault, they connect to the port `DUET_TEST_CONTROL` and send one line: `kill`, `start`,
@@ -9,6 +9,7 @@ mod behaviours;
 mod rust;
 mod step_kills;
 mod streamed_kills;
+mod suite;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -17,6 +18,8 @@ use cluster_tests::{Cluster, ROOT_PASSWORD, binary};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
+
+use self::suite::{Part, in_parts};
 
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -29,23 +32,24 @@ pub fn interpreter() -> Command {
 }
 
 fn pytest(path: &str) -> Command {
+    pytest_with(&[path.into()])
+}
+
+fn pytest_with(files: &[PathBuf]) -> Command {
     let mut pytest = interpreter();
-    pytest.args(["-m", "pytest", path]).current_dir(root());
+    pytest
+        .args(["-m", "pytest"])
+        .args(files)
+        .current_dir(root());
     pytest
 }
 
 pub fn node(directory: &str) -> Command {
-    node_with(directory, &[])
+    node_with(&suite::files(directory), &[])
 }
 
-/// Returns a command that runs the tests in a directory, with further options of Node.js.
-fn node_with(directory: &str, options: &[&str]) -> Command {
-    let files = std::fs::read_dir(root().join(directory)).unwrap();
-    let files = files.map(|file| file.unwrap().path());
-    let tests: Vec<PathBuf> = files
-        .filter(|file| file.to_string_lossy().ends_with(".test.js"))
-        .collect();
-    assert!(!tests.is_empty(), "{directory} has no tests");
+/// Returns a command that runs the tests in these files, with further options of Node.js.
+fn node_with(tests: &[PathBuf], options: &[&str]) -> Command {
     let mut node = Command::new("node");
     // The files share one cluster, whose nodes they kill.
     node.args(["--test", "--test-concurrency=1", "--test-reporter=spec"]);
@@ -106,14 +110,16 @@ async fn inject(cluster: &mut Cluster, connection: TcpStream) {
     connection.write_all(response.as_bytes()).await.unwrap();
 }
 
-#[tokio::test]
-async fn python() {
-    run_with_cluster(pytest("sdk/python/tests")).await;
+in_parts!(python);
+in_parts!(typescript);
+
+async fn python(part: Part) {
+    part.run(pytest_with(&part.files("sdk/python/tests"))).await;
 }
 
-#[tokio::test]
-async fn typescript() {
-    run_with_cluster(node("sdk/typescript/test")).await;
+async fn typescript(part: Part) {
+    let files = part.files("sdk/typescript/test");
+    part.run(node_with(&files, &[])).await;
 }
 
 #[tokio::test]

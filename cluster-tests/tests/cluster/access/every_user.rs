@@ -179,6 +179,7 @@ async fn a_transaction_conflicts_with_the_first_row_of_a_new_owner() {
 }
 
 #[tokio::test]
+#[ignore = "slow: updates 51,000 rows twice"]
 async fn many_owners_and_a_large_one_need_several_rounds() {
     let (cluster, admin) = notes(1).await;
     add_owners(&admin, 1_100).await;

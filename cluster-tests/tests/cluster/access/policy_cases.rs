@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cluster_tests::Cluster;
 use cluster_tests::differential::postgres::{Postgres, refusal};
 use cluster_tests::user::PASSWORD;
+use cluster_tests::{Cluster, size};
 use futures::TryStreamExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -20,6 +20,8 @@ use crate::postgres::clients::{connect, root};
 
 /// Number of seeds. Each has its own policies.
 const SEEDS: u64 = 100;
+/// The same number in the gate.
+const SEEDS_IN_GATE: u64 = 20;
 /// Number of statements for each seed. A statement sees the changes of those before it.
 const STATEMENTS: usize = 10;
 /// The first rows are restored when fewer than these are left.
@@ -245,7 +247,7 @@ async fn send(client: &Client, sql: &str) -> Result<Answer, Error> {
 }
 
 #[tokio::test]
-async fn a_thousand_cases_agree_with_postgres() {
+async fn random_cases_agree_with_postgres() {
     let first: u64 = std::env::var("POLICY_CASES_SEED").map_or(0, |seed| seed.parse().unwrap());
     let (lists, cluster) = (Lists::read(), Cluster::start(1).await);
     let process = Postgres::start().await;
@@ -254,8 +256,9 @@ async fn a_thousand_cases_agree_with_postgres() {
     let on_both = async |script: &str| {
         tokio::join!(duet.prepare(script), postgres.prepare(script));
     };
-    let (mut differences, mut endings) = (0, BTreeMap::<String, u32>::new());
-    for seed in first..first + SEEDS {
+    let (mut differences, mut endings) = (0, BTreeMap::<String, u64>::new());
+    let seeds = size::by_tier(SEEDS_IN_GATE, SEEDS);
+    for seed in first..first + seeds {
         let mut draw = Draw {
             lists: &lists,
             random: StdRng::seed_from_u64(seed),
@@ -285,5 +288,5 @@ async fn a_thousand_cases_agree_with_postgres() {
     assert_eq!(differences, 0, "the output has the cases that differ");
     assert!(endings.keys().all(|of| ENDINGS.contains(&of.as_str())));
     // Policies that admit everything, or nothing, would prove little.
-    assert!(endings["rows"] > 300 && endings["42501"] > 100);
+    assert!(endings["rows"] > 3 * seeds && endings["42501"] > seeds);
 }

@@ -156,7 +156,7 @@ async fn a_backup_after_a_purge_has_none_of_the_users_text() {
 
 #[tokio::test]
 async fn purges_at_the_same_time_erase_the_messages_of_exactly_their_users() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE USER TABLE {ns}.t (body TEXT)",
         "CREATE TOPIC {ns}.asked",
@@ -179,7 +179,7 @@ async fn purges_at_the_same_time_erase_the_messages_of_exactly_their_users() {
 
 #[tokio::test]
 async fn a_write_that_began_before_the_purge_of_a_name_without_an_account_fails() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE USER TABLE {ns}.t (id INT PRIMARY KEY)"])
         .await;
     let as_guest = |sql: &str| own.sql(&format!("EXECUTE AS USER '{{ns}}_guest' ({sql})"));

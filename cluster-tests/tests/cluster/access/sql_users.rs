@@ -7,7 +7,7 @@ use crate::support::own::Own;
 
 #[tokio::test]
 async fn every_user_has_their_own_rows_in_a_user_table() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE USER TABLE {ns}.notes (id INT PRIMARY KEY, note TEXT)"])
         .await;
     let insert = own.sql("INSERT INTO {ns}.notes VALUES (1, CURRENT_USER())");
@@ -30,7 +30,7 @@ async fn every_user_has_their_own_rows_in_a_user_table() {
 
 #[tokio::test]
 async fn execute_as_user_needs_the_right_role() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE USER TABLE {ns}.notes (id INT PRIMARY KEY, note TEXT)",
         "CREATE TABLE {ns}.shared (id INT PRIMARY KEY)",
@@ -79,7 +79,7 @@ async fn execute_as_user_needs_the_right_role() {
 
 #[tokio::test]
 async fn rows_written_as_another_user_belong_to_that_user() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE USER TABLE {ns}.notes (id INT PRIMARY KEY, note TEXT)",
         "CREATE TOPIC {ns}.out",
@@ -131,7 +131,7 @@ async fn a_new_user_does_not_inherit_rows_of_a_dropped_one() {
 
 #[tokio::test]
 async fn execute_as_user_is_audited_even_if_it_fails() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE USER TABLE {ns}.notes (id INT PRIMARY KEY, note TEXT)"])
         .await;
     let alice = &own.alice.name;
@@ -227,7 +227,7 @@ async fn roles_limit_what_may_be_done() {
 
 #[tokio::test]
 async fn grants_allow_more_than_the_role_until_they_are_revoked() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TABLE {ns}.open (id INT PRIMARY KEY, v TEXT)",
         "CREATE TABLE {ns}.secret (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
@@ -276,7 +276,7 @@ async fn grants_allow_more_than_the_role_until_they_are_revoked() {
 
 #[tokio::test]
 async fn password_hashes_are_visible_to_administrators_only() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let rows = own.alice.sql("SELECT * FROM system.users").await;
     assert!(!rows.body.to_string().contains("$argon2"), "{rows:?}");
     let weak = own.sql("CREATE USER {ns}_weak WITH PASSWORD 'short' ROLE 'user'");
@@ -304,7 +304,7 @@ async fn password_hashes_are_visible_to_administrators_only() {
 
 #[tokio::test]
 async fn a_token_expires_when_the_password_or_role_changes() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let (bob, name) = (&own.bob, &own.bob.name);
     let password = cluster_tests::user::PASSWORD;
     // Setting the same password or role again keeps the tokens valid, so that a repeated set-up

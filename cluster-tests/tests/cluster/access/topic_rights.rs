@@ -135,7 +135,7 @@ async fn a_waiting_consume_gets_nothing_that_is_written_after_revoke() {
 
 #[tokio::test]
 async fn a_grant_to_all_users_gives_no_groups_while_a_topic_has_a_published_message_of_a_user() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TOPIC {ns}.out",
         "GRANT CONSUME ON TOPIC {ns}.out TO ROLE user",

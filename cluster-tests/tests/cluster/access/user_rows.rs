@@ -241,7 +241,7 @@ async fn random_statements_never_show_or_change_the_rows_of_other_users() {
     let seed = std::env::var("USER_ROWS_SEED");
     let seed: u64 = seed.map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("USER_ROWS_SEED={seed}");
-    let own = Own::new().await;
+    let own = Own::small().await;
     let (root, attacker) = (&own.root, own.alice.name.as_str());
     let (shared, alone) = (own.sql("{ns}_shared"), own.sql("{ns}_alone"));
     for namespace in [&shared, &alone] {

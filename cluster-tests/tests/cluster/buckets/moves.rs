@@ -147,10 +147,10 @@ async fn a_location_is_refused_unless_every_member_reaches_it() {
 }
 
 #[tokio::test]
-#[ignore = "needs the latest release"]
+#[ignore = "needs the server of f516a101"]
 async fn the_files_of_an_older_build_move_after_the_upgrade() {
     let mut cluster = Cluster::describe(2, &[]);
-    cluster.set_server(binary::of_full_tier("DUET_OLD_BIN"));
+    cluster.set_server(binary::of_full_tier("DUET_F516A101_BIN"));
     let mut it = Fixture::of(cluster).await;
     it.upload(0..3).await;
     let (set, first) = (set_files_to("a"), it.cluster.ids().await[0]);

@@ -35,7 +35,7 @@ fn said(output: &Output) -> String {
 
 #[tokio::test]
 async fn files_as_people_save_them_give_the_right_rows() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let cases: [(&str, &[u8], Value); 10] = [
         (
             "TEXT",
@@ -88,7 +88,7 @@ async fn files_as_people_save_them_give_the_right_rows() {
 
 #[tokio::test]
 async fn an_ambiguous_file_is_refused_before_its_first_row() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let cases: [(&str, &[u8], [&str; 2], &str); 3] = [
         (
             "NUMERIC",
@@ -144,7 +144,7 @@ type Case = (
 );
 
 async fn check(cases: &[Case]) {
-    let own = Own::new().await;
+    let own = Own::small().await;
     for (of, content, options, expected) in cases {
         let found = outcome(&own, of, content.as_bytes(), options).await;
         match expected {
@@ -203,7 +203,7 @@ async fn a_number_is_not_taken_for_a_year_or_a_clock() {
 
 #[tokio::test]
 async fn guessed_times_and_empty_lines_get_one_warning() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     for (of, rows, warning, count) in [
         ("INTERVAL", "1,90\n2,91\n", "--time-numbers", 1),
         ("DATE", "1,240402\n2,240403\n", "240402 is 2024-04-02", 1),
@@ -258,7 +258,7 @@ async fn a_string_in_a_json_column_keeps_its_meaning() {
 
 #[tokio::test]
 async fn exported_json_comes_back() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     for (of, literal) in [("JSONB", "42"), ("JSONB", r#""42""#), ("JSONB[]", "{42}")] {
         let query = format!("SELECT '{literal}'::{of} AS v");
         for format in ["csv", "ndjson", "parquet"] {
@@ -275,7 +275,7 @@ async fn exported_json_comes_back() {
 
 #[tokio::test]
 async fn a_small_file_takes_little_memory() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let shared = include_bytes!("../../../../sql/query/tests/parquet/shared.parquet");
     let run = include_bytes!("../../../../sql/query/tests/parquet/run.parquet");
     let packed = |start: &str, byte: u8, mib: usize| {
@@ -322,7 +322,7 @@ async fn a_small_file_takes_little_memory() {
 
 #[tokio::test]
 async fn a_script_is_read_like_other_files() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let script = "\u{feff}-- one\rSELECT 41 + 1;\r\rSELECT E'\\x1b[31m'::int;\r";
     std::fs::write(file.path(), script).unwrap();
@@ -338,7 +338,7 @@ async fn a_script_is_read_like_other_files() {
 
 #[tokio::test]
 async fn a_spreadsheet_gets_text_in_place_of_formulas() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let export = ["export", "-c", "SELECT '=1+1' AS a, -1 AS b"];
     let plain = own.cluster.duet(&export).await;
     assert_eq!(plain.stdout, b"a,b\r\n=1+1,-1\r\n");
@@ -388,7 +388,7 @@ async fn the_rows_and_files_of_all_owners_come_back() {
 
 #[tokio::test]
 async fn an_import_warns_about_owners_without_an_account() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE USER TABLE {ns}.t (id INT PRIMARY KEY)"])
         .await;
     let file = tempfile::NamedTempFile::new().unwrap();

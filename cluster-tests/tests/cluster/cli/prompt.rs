@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cluster_tests::{Cluster, ROOT_PASSWORD, binary, wait};
+use cluster_tests::{Cluster, ROOT_PASSWORD, binary, size, wait};
 
 /// Timeout for expected text to appear on the screen.
 const SHOW_MAX: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ async fn prints(cluster: &Cluster, commands: &[&str]) -> String {
 
 #[tokio::test]
 async fn backslash_commands_show_tables_and_topics() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     prints(
         &cluster,
         &[
@@ -62,7 +62,7 @@ async fn backslash_commands_show_tables_and_topics() {
 
 #[tokio::test]
 async fn errors_show_their_position_and_set_the_exit_code() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let wrong = cluster
         .duet(&["sql", "-c", "SELECT 1;\nSELECT 1 fro t x"])
         .await;
@@ -77,7 +77,7 @@ async fn errors_show_their_position_and_set_the_exit_code() {
 
 #[tokio::test]
 async fn a_file_stops_at_the_first_error() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = directory.path().join(name);
@@ -191,7 +191,7 @@ impl Drop for Terminal {
 
 #[tokio::test]
 async fn the_prompt_survives_errors_and_interrupts() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let home = tempfile::tempdir().unwrap();
     let mut terminal = Terminal::open(&cluster, home.path());
     terminal.shows("as root", 1).await;

@@ -81,7 +81,7 @@ async fn get(user: &User, url: &str, query: &str) -> cluster_tests::Reply {
 
 #[tokio::test]
 async fn every_node_checks_its_own_state_for_administrators() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let root = cluster.root().await;
     let service = root.create("state_checker", "service").await;
     let path = "/v1/api/cluster/check";
@@ -104,7 +104,7 @@ async fn every_node_checks_its_own_state_for_administrators() {
 
 #[tokio::test]
 async fn digests_need_permission_and_valid_positions() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let root = cluster.root().await;
     let service = root.create("digest_reader", "service").await;
     root.ok("CREATE NAMESPACE digests").await;

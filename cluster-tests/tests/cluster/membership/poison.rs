@@ -108,7 +108,7 @@ async fn three_stopped_nodes_come_back_with_every_acknowledged_row() {
 #[tokio::test]
 #[ignore = "needs the server of f516a101"]
 async fn an_upgrade_revives_and_repairs_a_node_of_f516a101() {
-    let mut cluster = start(1, binary::of_full_tier("DUET_OLD_BIN"), &[]).await;
+    let mut cluster = start(1, binary::of_full_tier("DUET_F516A101_BIN"), &[]).await;
     let root = cluster.root().await;
     root.ok(SHOP).await;
     root.ok("INSERT INTO shop.items VALUES (1, 1.125);

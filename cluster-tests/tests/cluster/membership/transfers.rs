@@ -228,9 +228,9 @@ async fn nodes_have_more_table_files_than_file_descriptors() {
 }
 
 #[tokio::test]
-#[ignore = "needs the server of the latest release"]
-async fn this_build_and_the_latest_release_resume_each_others_transfers() {
-    let (old, this) = (binary::of_full_tier("DUET_OLD_BIN"), binary::duet());
+#[ignore = "needs the server of f516a101"]
+async fn this_build_and_f516a101_resume_each_others_transfers() {
+    let (old, this) = (binary::of_full_tier("DUET_F516A101_BIN"), binary::duet());
     for (leader, follower) in [(&old, &this), (&this, &old)] {
         // A member with the old build keeps the cluster from using new features.
         let mut cluster = Cluster::describe(1, &[LITTLE_LOG, TWO_MIB_A_SECOND]);

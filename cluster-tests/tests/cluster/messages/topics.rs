@@ -17,7 +17,7 @@ async fn payloads(own: &Own, topic: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn payload_modes() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY, a TEXT, b BIGINT)"])
         .await;
     for mode in ["full", "key", "diff"] {
@@ -80,7 +80,7 @@ async fn payload_modes() {
 
 #[tokio::test]
 async fn a_source_uses_only_rows_that_match_its_condition() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TABLE {ns}.t (id INT PRIMARY KEY, state TEXT, n INT)",
         "CREATE TOPIC {ns}.out",
@@ -114,7 +114,7 @@ async fn a_source_uses_only_rows_that_match_its_condition() {
 
 #[tokio::test]
 async fn an_update_without_changes_creates_no_message() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TABLE {ns}.t (id INT PRIMARY KEY, a TEXT)",
         "CREATE TOPIC {ns}.out",
@@ -137,7 +137,7 @@ async fn an_update_without_changes_creates_no_message() {
 
 #[tokio::test]
 async fn one_table_feeds_several_topics_and_several_tables_one_topic() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TABLE {ns}.a (id INT PRIMARY KEY)",
         "CREATE TABLE {ns}.b (id INT PRIMARY KEY)",
@@ -231,7 +231,7 @@ async fn a_key_keeps_its_partition_and_partitions_are_dense_on_every_node() {
 
 #[tokio::test]
 async fn clearing_a_topic_does_not_reuse_offsets() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE TABLE {ns}.t (id INT PRIMARY KEY)",
         "CREATE TOPIC {ns}.out",

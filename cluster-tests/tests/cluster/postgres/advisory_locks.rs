@@ -26,7 +26,7 @@ async fn lock(client: &Client, key: i64) {
 
 #[tokio::test]
 async fn one_client_at_a_time_has_a_lock() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
     let key = 4_101;
     lock(&one, key).await;
@@ -48,7 +48,7 @@ async fn one_client_at_a_time_has_a_lock() {
 
 #[tokio::test]
 async fn a_setting_of_the_same_statement_limits_the_wait() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
     let (held, free) = (4_160, 4_161);
     let text = "WITH s AS (SELECT set_config('lock_timeout', '100', true)) \
@@ -65,7 +65,7 @@ async fn a_setting_of_the_same_statement_limits_the_wait() {
 
 #[tokio::test]
 async fn a_lock_ends_with_its_connection() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (one, two) = (root(&cluster, 2).await, root(&cluster, 1).await);
     let key = 4_102;
     lock(&one, key).await;

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::process::Command;
 
 use cluster_tests::user::ROOT_PASSWORD;
-use cluster_tests::{Cluster, User};
+use cluster_tests::{Cluster, User, size};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, SimpleQueryMessage};
@@ -34,7 +34,7 @@ pub async fn root(cluster: &Cluster, node: usize) -> Client {
 
 #[tokio::test]
 async fn a_driver_writes_and_reads_every_type_on_every_node() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let first = root(&cluster, 0).await;
     first
         .batch_execute(
@@ -83,7 +83,7 @@ async fn a_driver_writes_and_reads_every_type_on_every_node() {
 
 #[tokio::test]
 async fn transactions_report_conflicts_and_errors_with_sqlstate_codes() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (mut one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
     one.batch_execute(
         "CREATE NAMESPACE pg_tx; CREATE TABLE pg_tx.t (id INT PRIMARY KEY, v INT);
@@ -125,7 +125,7 @@ async fn transactions_report_conflicts_and_errors_with_sqlstate_codes() {
 
 #[tokio::test]
 async fn rollback_to_a_savepoint_restores_the_search_path() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     client
         .batch_execute(
@@ -152,7 +152,7 @@ async fn rollback_to_a_savepoint_restores_the_search_path() {
 
 #[tokio::test]
 async fn several_statements_in_one_message_commit_together() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     client
         .batch_execute(
@@ -182,7 +182,7 @@ async fn several_statements_in_one_message_commit_together() {
 
 #[tokio::test]
 async fn passwords_and_permissions_are_checked() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let admin: User = cluster.root().await;
     admin.create("pg_guest", "user").await;
     let guest = connect(&cluster, 1, "pg_guest", cluster_tests::user::PASSWORD).await;
@@ -240,7 +240,7 @@ async fn connections_of_one_user_leave_memory_to_others() {
 
 #[tokio::test]
 async fn the_catalog_describes_tables_to_drivers() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     client
         .batch_execute(
@@ -293,7 +293,7 @@ async fn the_catalog_describes_tables_to_drivers() {
 
 #[tokio::test]
 async fn calculated_times_have_the_zone_of_their_columns() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     client
         .batch_execute(
@@ -317,7 +317,7 @@ async fn calculated_times_have_the_zone_of_their_columns() {
 
 #[tokio::test]
 async fn listen_notifies_a_client_of_new_messages() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (mut messages, listener) = {
         let config = config(&cluster, 0, "root", ROOT_PASSWORD);
         let (client, mut connection) = config.connect(NoTls).await.unwrap();
@@ -363,7 +363,7 @@ async fn listen_notifies_a_client_of_new_messages() {
 
 #[tokio::test]
 async fn workers_acknowledge_their_own_messages_by_lease() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
     for statement in [
         "CREATE NAMESPACE pg_work",
@@ -421,14 +421,14 @@ pub async fn psql_with(
 
 #[tokio::test]
 async fn psql_connects() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let text = psql(&cluster, "--csv", "SELECT 1 AS one, 'é' AS letter").await;
     assert_eq!(text, "one,letter\n1,é\n");
 }
 
 #[tokio::test]
 async fn psql_describes_and_copies_tables() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     client
         .batch_execute(

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::pin::pin;
 
 use bytes::Bytes;
-use cluster_tests::Cluster;
+use cluster_tests::{Cluster, size};
 use futures::{SinkExt, TryStreamExt};
 use tokio_postgres::binary_copy::{BinaryCopyInWriter, BinaryCopyOutStream};
 use tokio_postgres::error::SqlState;
@@ -15,7 +15,7 @@ use crate::postgres::clients::root;
 
 #[tokio::test]
 async fn copy_writes_and_reads_many_rows() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     client
         .batch_execute(
@@ -58,7 +58,7 @@ async fn copy_writes_and_reads_many_rows() {
 
 #[tokio::test]
 async fn copy_reads_all_pages_in_one_state() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let writer = root(&cluster, 0).await;
     // The first page does not fit into the socket, so the second is read after the UPDATE.
     let create = "CREATE NAMESPACE pg_copy_state; SET search_path TO pg_copy_state;
@@ -87,7 +87,7 @@ async fn copy_reads_all_pages_in_one_state() {
 
 #[tokio::test]
 async fn copy_can_commit_its_rows_in_parts() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     client
         .batch_execute(
@@ -122,7 +122,7 @@ async fn copy_can_commit_its_rows_in_parts() {
 
 #[tokio::test]
 async fn copy_reads_large_rows_after_many_small_ones() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     client
         .batch_execute(
@@ -156,7 +156,7 @@ async fn copy_reads_large_rows_after_many_small_ones() {
 
 #[tokio::test]
 async fn a_binary_copy_with_enum_keys_and_json_arrays_can_be_read_again() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     let create = "CREATE NAMESPACE pg_copy_binary; SET search_path TO pg_copy_binary;
              CREATE TYPE mood AS ENUM ('sad', 'happy');
@@ -180,7 +180,7 @@ async fn a_binary_copy_with_enum_keys_and_json_arrays_can_be_read_again() {
 
 #[tokio::test]
 async fn only_jsonb_has_a_version_in_a_binary_copy() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 1).await;
     let create = "CREATE NAMESPACE pg_copy_json; SET search_path TO pg_copy_json;
         CREATE TABLE t (id INT PRIMARY KEY, a JSON, b JSONB, list JSON[]);
@@ -238,7 +238,7 @@ async fn seen(client: &Client) -> (i64, Option<i32>) {
 
 #[tokio::test]
 async fn a_frozen_copy_of_any_size_is_a_part_of_its_transaction() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (client, other) = (root(&cluster, 1).await, root(&cluster, 2).await);
     let create = "CREATE NAMESPACE pg_frozen;
                   CREATE TABLE pg_frozen.t (id INT PRIMARY KEY, words TEXT)";
@@ -287,7 +287,7 @@ async fn a_frozen_copy_of_any_size_is_a_part_of_its_transaction() {
 
 #[tokio::test]
 async fn char_columns_have_the_type_and_blanks_of_postgres() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     let create = "CREATE NAMESPACE pg_chars; SET search_path TO pg_chars;
                   CREATE TABLE t (id INT PRIMARY KEY, code CHAR(4))";

@@ -48,7 +48,7 @@ async fn is_refused(cluster: &Cluster, node: usize, user: &str, password: &str) 
 
 #[tokio::test]
 async fn every_node_checks_passwords_that_clients_do_not_send() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let admin: User = cluster.root().await;
     admin.create("pg_scram", "user").await;
     let other = "another horse 8";
@@ -68,7 +68,7 @@ async fn every_node_checks_passwords_that_clients_do_not_send() {
 
 #[tokio::test]
 async fn clients_cannot_find_out_which_users_exist() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let known = salt(&cluster, 0, "root").await;
     let unknown = salt(&cluster, 0, "pg_nobody").await;
     assert_eq!((known.0.len(), &known.1), (unknown.0.len(), &unknown.1));

@@ -1,6 +1,6 @@
 //! Statements that a driver prepares once, with the types of their parameters, and runs later.
 
-use cluster_tests::Cluster;
+use cluster_tests::{Cluster, size};
 use serde_json::json;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
@@ -29,7 +29,7 @@ async fn ids(client: &Client) -> Vec<i32> {
 
 #[tokio::test]
 async fn parameters_keep_the_types_that_the_driver_declares() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     let query = "SELECT to_jsonb($1)::text, $1 || $1, $2 << 40";
     let query = client.prepare_typed(query, &[Type::INT4_ARRAY, Type::INT8]);
@@ -43,7 +43,7 @@ async fn parameters_keep_the_types_that_the_driver_declares() {
 
 #[tokio::test]
 async fn only_a_parameter_that_is_declared_as_jsonb_is_normalized() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "prepared_jsonb").await;
     let document = json!({"long": 1, "z": [2]});
     for (id, of, text) in [
@@ -62,7 +62,7 @@ async fn only_a_parameter_that_is_declared_as_jsonb_is_normalized() {
 
 #[tokio::test]
 async fn a_parameter_that_is_null_keeps_its_type() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     let query = "SELECT (coalesce($1, 7) / 2)::float8, $2::int IS NULL OR now() > now() - $2 * interval '1 day'";
     let query = client.prepare_typed(query, &[Type::FLOAT8]).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_parameter_that_is_null_keeps_its_type() {
 
 #[tokio::test]
 async fn parameters_are_described_with_the_types_of_postgresql() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     for (expr, expected) in [
         ("now() + $1", &[Type::INTERVAL][..]),
@@ -121,7 +121,7 @@ async fn parameters_are_described_with_the_types_of_postgresql() {
 
 #[tokio::test]
 async fn a_column_gives_its_type_only_to_a_parameter_that_has_no_other() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "prepared_assigned").await;
     let create = "CREATE TABLE d (id INT PRIMARY KEY, day DATE, at TIMESTAMPTZ)";
     client.batch_execute(create).await.unwrap();
@@ -144,7 +144,7 @@ async fn a_column_gives_its_type_only_to_a_parameter_that_has_no_other() {
 
 #[tokio::test]
 async fn an_array_has_its_described_type_in_all_places() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "prepared_arrays").await;
     let query = "SELECT id = ANY ($1) OR cardinality($1) = 0, to_jsonb($1)::text FROM t";
     for (ids, is_found, text) in [(vec![], true, "[]"), (vec![1, 2], false, "[1, 2]")] {
@@ -155,7 +155,7 @@ async fn an_array_has_its_described_type_in_all_places() {
 
 #[tokio::test]
 async fn a_count_that_is_null_fetches_all_rows() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "prepared_ties").await;
     let query = "SELECT id FROM t ORDER BY id FETCH FIRST $1 ROWS WITH TIES";
     assert_eq!(client.query(query, &[&None::<i64>]).await.unwrap().len(), 1);
@@ -163,7 +163,7 @@ async fn a_count_that_is_null_fetches_all_rows() {
 
 #[tokio::test]
 async fn parameters_next_to_a_numeric_are_described_as_numerics() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     let query = "SELECT to_number('1', '9') * $1 WHERE $2 < to_number('1', '9')";
     let query = client.prepare(query).await.unwrap();
@@ -172,7 +172,7 @@ async fn parameters_next_to_a_numeric_are_described_as_numerics() {
 
 #[tokio::test]
 async fn a_query_never_returns_other_columns_than_described() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "pg_changed_query").await;
     for change in [
         "ALTER TABLE t DROP a, ADD a TEXT DEFAULT 'A'",
@@ -189,7 +189,7 @@ async fn a_query_never_returns_other_columns_than_described() {
 /// Drivers repeat a statement after FEATURE_NOT_SUPPORTED, so it must mean that nothing was stored.
 #[tokio::test]
 async fn a_committed_write_is_not_reported_as_outdated() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "pg_changed_write").await;
     let text = "INSERT INTO t (id, b) VALUES ($1, 'B') RETURNING *";
 
@@ -214,7 +214,7 @@ async fn a_committed_write_is_not_reported_as_outdated() {
 
 #[tokio::test]
 async fn an_array_of_enum_values_keeps_them_in_all_places() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = with_table(&cluster, "prepared_labels").await;
     for statement in [
         "CREATE TYPE state AS ENUM ('new', 'paid')",

@@ -1,8 +1,8 @@
 //! Settings of PostgreSQL clients: those of the startup message, and those that end with a
 //! transaction.
 
-use cluster_tests::Cluster;
 use cluster_tests::user::ROOT_PASSWORD;
+use cluster_tests::{Cluster, size};
 use futures::TryStreamExt;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, NoTls};
@@ -28,7 +28,7 @@ async fn assert_read_only(client: &Client, statements: &str) {
 
 #[tokio::test]
 async fn the_options_of_a_connection_are_its_defaults() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let options = r"-c default_transaction_read_only=on -c app.tenant=a\ b --search-path=shop";
     let client = connect(&cluster, options).await.unwrap();
     for reset in [
@@ -48,7 +48,7 @@ async fn the_options_of_a_connection_are_its_defaults() {
 
 #[tokio::test]
 async fn an_option_that_cannot_be_obeyed_ends_the_connection() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     for (options, named) in [
         ("-c role=alice", "role"),
         ("-c default_transaction_isolation=serializable", "isolation"),
@@ -64,7 +64,7 @@ async fn an_option_that_cannot_be_obeyed_ends_the_connection() {
 
 #[tokio::test]
 async fn local_settings_last_until_the_end_of_their_message_or_transaction() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let client = root(&cluster, 2).await;
     assert_read_only(
         &client,
@@ -92,7 +92,7 @@ async fn local_settings_last_until_the_end_of_their_message_or_transaction() {
 
 #[tokio::test]
 async fn a_local_setting_does_not_keep_a_statement_from_using_a_job() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     for statements in [
         "CREATE NAMESPACE local_jobs",
@@ -107,7 +107,7 @@ async fn a_local_setting_does_not_keep_a_statement_from_using_a_job() {
 
 #[tokio::test]
 async fn queries_see_the_modes_of_their_transaction() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     let query = "SELECT current_setting('transaction_read_only') || ' ' || \
                  current_setting('transaction_isolation')";
@@ -121,7 +121,7 @@ async fn queries_see_the_modes_of_their_transaction() {
 
 #[tokio::test]
 async fn the_statements_with_which_npgsql_resets_a_connection_work() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     let reset = "SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; \
                  SELECT pg_advisory_unlock_all(); DISCARD SEQUENCES; DISCARD TEMP";
@@ -183,7 +183,7 @@ async fn json_as_json_applies_to_a_session_or_the_system() {
 
 #[tokio::test]
 async fn the_version_of_the_time_zones_can_only_be_read() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = root(&cluster, 0).await;
     let set = "SET timezone_version = '2025b'";
     client.batch_execute(set).await.unwrap_err();

@@ -32,7 +32,7 @@ async fn until_left(client: &Client, sessions: i64) {
 
 #[tokio::test]
 async fn only_the_connection_of_a_temporary_table_can_use_it() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let (one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
     one.batch_execute(
         "CREATE NAMESPACE with_temporary; SET search_path TO with_temporary;

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use cluster_tests::Cluster;
 use cluster_tests::user::ROOT_PASSWORD;
+use cluster_tests::{Cluster, size};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
@@ -33,7 +33,7 @@ pub async fn value(client: &Client, query: &str) -> String {
 
 #[tokio::test]
 async fn clients_choose_their_time_zone_and_learn_it() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let mut settings = config(&cluster, 1, "root", ROOT_PASSWORD);
     settings.options("-c timezone=PST");
     let refused = settings.connect(NoTls).await.map(drop).unwrap_err();
@@ -70,7 +70,7 @@ async fn clients_choose_their_time_zone_and_learn_it() {
 
 #[tokio::test]
 async fn every_node_uses_the_time_zone_of_the_client() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let utc = root(&cluster, 0).await;
     utc.batch_execute(
         "CREATE NAMESPACE pg_zones;
@@ -106,7 +106,7 @@ async fn every_node_uses_the_time_zone_of_the_client() {
 
 #[tokio::test]
 async fn prepared_statements_keep_their_meaning_in_other_time_zones() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(size::nodes()).await;
     let client = connect(&cluster, 0, "Europe/Berlin").await;
     let fixed = client.prepare("SELECT TIMESTAMPTZ '2024-07-01'").await;
     let (fixed, noon) = (

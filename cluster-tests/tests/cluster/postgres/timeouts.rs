@@ -47,7 +47,7 @@ async fn assert_canceled(client: &Client) {
 
 #[tokio::test]
 async fn statement_timeout_cancels_statements_on_every_node() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let other = root(&cluster, 0).await;
     let create = "CREATE NAMESPACE timeouts; CREATE TABLE timeouts.t (id BIGINT PRIMARY KEY)";
     other.batch_execute(create).await.unwrap();
@@ -80,7 +80,7 @@ async fn statement_timeout_cancels_statements_on_every_node() {
 
 #[tokio::test]
 async fn reset_restores_the_timeout_of_the_startup_message() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let mut settings = config(&cluster, 1, "root", ROOT_PASSWORD);
     settings.options("-c statement_timeout=soon");
     let refused = settings.connect(NoTls).await.map(drop).unwrap_err();
@@ -105,7 +105,7 @@ async fn reset_restores_the_timeout_of_the_startup_message() {
 
 #[tokio::test]
 async fn lock_timeout_ends_the_wait_for_a_lock_on_every_node() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let holder = root(&cluster, 0).await;
     let (row, advisory) = (
         "SELECT * FROM lock_waits.t FOR UPDATE",

@@ -2,49 +2,70 @@
 
 mod rust;
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 
-use super::{node_with, pytest, run_with_cluster};
+use super::suite::{self, Part, in_parts};
+use super::{node_with, pytest_with};
 
 const LIST: &str = include_str!("../../../../sdk/behaviours/list.txt");
 const SDKS: [&str; 3] = ["python", "typescript", "rust"];
 
-/// Checks that the tests which have run are exactly those that the list has for an SDK.
-fn assert_listed<'a>(sdk: &str, tests: impl Iterator<Item = &'a str>) {
+/// Returns the behaviours that the list has for an SDK.
+fn listed(sdk: &str) -> BTreeSet<&'static str> {
     let applies = |line: &'static str| {
         let mut words = line.split_whitespace();
         let name = words.next().filter(|name| !name.starts_with('#'))?;
         let mut sdks = words.take_while(|word| SDKS.contains(word));
         sdks.any(|word| word == sdk).then_some(name)
     };
-    let mut listed: Vec<&str> = LIST.lines().filter_map(applies).collect();
-    let mut tests: Vec<&str> = tests.collect();
-    listed.sort_unstable();
-    tests.sort_unstable();
-    // A test can run with several parameters.
-    tests.dedup();
-    assert_eq!(tests, listed, "the tests of {sdk} differ from the list");
+    LIST.lines().filter_map(applies).collect()
 }
 
-#[tokio::test]
-async fn python() {
+/// Returns the listed behaviours whose names occur in these files. Exactly those must then run.
+fn named_in(sdk: &str, files: &[PathBuf]) -> BTreeSet<&'static str> {
+    let read = |file| std::fs::read_to_string(file).unwrap();
+    let text: String = files.iter().map(read).collect();
+    let words = text.split(|c: char| c != '_' && !c.is_alphanumeric());
+    let words: BTreeSet<&str> = words.map(|of| of.trim_start_matches("test_")).collect();
+    let mut names = listed(sdk);
+    names.retain(|name| words.contains(name));
+    names
+}
+
+#[test]
+fn python_and_typescript_have_a_test_of_each() {
+    for sdk in ["python", "typescript"] {
+        let files = suite::files(&format!("sdk/behaviours/{sdk}"));
+        let missing = &listed(sdk) - &named_in(sdk, &files);
+        assert!(missing.is_empty(), "{sdk} lacks {missing:?}");
+    }
+}
+
+in_parts!(python);
+in_parts!(typescript);
+
+async fn python(part: Part) {
     let report = tempfile::NamedTempFile::new().unwrap();
-    let mut tests = pytest("sdk/behaviours/python");
+    let files = part.files("sdk/behaviours/python");
+    let mut tests = pytest_with(&files);
     tests.arg("--junit-xml").arg(report.path());
-    run_with_cluster(tests).await;
+    part.run(tests).await;
     let report = std::fs::read_to_string(report.path()).unwrap();
     let names = passed(&report).map(|name| name.trim_start_matches("test_"));
-    assert_listed("python", names);
+    assert_eq!(BTreeSet::from_iter(names), named_in("python", &files));
 }
 
-#[tokio::test]
-async fn typescript() {
+async fn typescript(part: Part) {
     let report = tempfile::NamedTempFile::new().unwrap();
+    let files = part.files("sdk/behaviours/typescript");
     let destination = format!("--test-reporter-destination={}", report.path().display());
     let options = ["--test-reporter=junit", &destination];
-    run_with_cluster(node_with("sdk/behaviours/typescript", &options)).await;
+    part.run(node_with(&files, &options)).await;
     let report = std::fs::read_to_string(report.path()).unwrap();
-    assert_listed("typescript", passed(&report));
+    let names = BTreeSet::from_iter(passed(&report));
+    assert_eq!(names, named_in("typescript", &files));
 }
 
 /// Returns the names of the tests in a JUnit report, without their parameters.
@@ -67,5 +88,6 @@ fn rust_has_a_test_of_each() {
     assert_eq!(list(&["--ignored"]), "");
     let tests = list(&[]);
     let paths = tests.lines().filter_map(|line| line.strip_suffix(": test"));
-    assert_listed("rust", paths.filter_map(|path| path.rsplit("::").next()));
+    let names = paths.filter_map(|path| path.rsplit("::").next());
+    assert_eq!(BTreeSet::from_iter(names), listed("rust"));
 }

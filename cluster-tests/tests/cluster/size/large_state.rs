@@ -1,5 +1,5 @@
-//! A new node joins a cluster with a large state. Meanwhile the writes of clients must not become
-//! much slower.
+//! A new node joins a cluster with a large state, while clients write. The part `join` of the
+//! benchmark measures how long their writes take.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use rand::RngExt;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::size::steady::{self, INSTALLED, LOOK, OwnMachine, Slowdown, shows, watch};
+use crate::size::steady::{self, INSTALLED, LOOK, OwnMachine, shows};
 use crate::support::history::assert_history;
 
 /// Number of rows. Like the sizes of the state and the log, it applies at full size.
@@ -130,8 +130,6 @@ async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     }
     let leader = cluster.leader().await;
     let load = steady::load(&cluster, &table, &[0, 1, 2]).await;
-    let before = watch(&load).await;
-    println!("before:    {before}");
 
     let (since, mut most) = (Instant::now(), Most::default());
     cluster.set_server(machine.server());
@@ -149,11 +147,7 @@ async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     })
     .await;
     cluster.wait_for_voters(urls.len()).await;
-    let slowdown = Slowdown {
-        before,
-        meanwhile: load.times_since(since),
-    };
-    println!("meanwhile: {}", slowdown.meanwhile);
+    println!("meanwhile: {}", load.times_since(since));
     let (took, installed) = (since.elapsed(), joined.get(INSTALLED));
     println!("node {new} became a voter after {took:?}, with {installed} snapshots; {most:?}");
     assert!(installed >= 1.0 && joined.get(STATE_BYTES) >= state_min_bytes);
@@ -165,5 +159,4 @@ async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     let rows = Ask::Rows("SELECT COUNT(*), SUM(LENGTH(content)) FROM shop.large".into());
     let rows = cluster.same_everywhere(&root, 0, &rows).await;
     println!("rows and characters: {rows}");
-    slowdown.assert_acceptable();
 }

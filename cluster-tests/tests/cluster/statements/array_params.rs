@@ -7,7 +7,7 @@ use crate::transactions::open_transactions::Open;
 
 #[tokio::test]
 async fn arrays_with_objects_fit_writes_and_queries() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE USER TABLE {ns}.t (id INT PRIMARY KEY, doc JSONB, docs JSONB[])"])
         .await;
     let insert = own.sql("EXECUTE AS USER $1 (INSERT INTO {ns}.t VALUES (1, $2, $3))");
@@ -72,7 +72,7 @@ async fn arrays_with_objects_fit_writes_and_queries() {
 
 #[tokio::test]
 async fn an_open_transaction_knows_the_json_columns_of_its_own_tables() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     let open = Open::begin(&own.root).await;
     let create = own.sql("USE {ns}; CREATE TABLE t (id INT PRIMARY KEY, doc JSONB)");
     open.sql(&create).await.results();
@@ -88,7 +88,7 @@ async fn an_open_transaction_knows_the_json_columns_of_its_own_tables() {
 
 #[tokio::test]
 async fn one_insert_takes_300_embeddings() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY, v VECTOR(1536))"])
         .await;
     let embedding = json!(vec![-0.012_345_678_901_234_567; 1_536]);

@@ -71,7 +71,7 @@ async fn value(client: &Client, query: &str) -> String {
 
 #[tokio::test]
 async fn a_connection_remembers_the_numbers_that_it_has_taken() {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     for node in 0..3 {
         let client = clients::root(&cluster, node).await;
         let namespace = format!("pg_taken_{node}");

@@ -4,13 +4,13 @@
 use std::path::Path;
 use std::time::Instant;
 
-use cluster_tests::Cluster;
 use cluster_tests::differential::postgres::Postgres;
 use cluster_tests::sql_files::{Server, examples, read};
+use cluster_tests::{Cluster, size};
 
 /// Runs the scripts on a cluster and on PostgreSQL.
-async fn check(scripts: Vec<(String, String)>) {
-    let cluster = Cluster::start(3).await;
+async fn check(nodes: usize, scripts: Vec<(String, String)>) {
+    let cluster = Cluster::start(nodes).await;
     let postgres = Postgres::start().await;
     let servers = [Server::duet(&cluster), Server::postgres(&postgres)];
     let mut failures = Vec::new();
@@ -54,7 +54,9 @@ async fn check_part(name: &str) {
     let own = dealt.filter_map(|(file, part)| (*part == name).then_some(file));
     let scripts: Vec<(String, String)> = own.collect();
     assert!(!scripts.is_empty(), "there are no files");
-    check(scripts).await;
+    // In the gate, one part checks that forwarded statements have the same results.
+    let nodes = if name == PARTS[0] { 3 } else { size::nodes() };
+    check(nodes, scripts).await;
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
@@ -91,5 +93,5 @@ async fn examples_of_the_sql_reference_have_their_results() {
         // The name becomes that of the script's schema.
         (name.replace('-', "_"), script)
     });
-    check(scripts.into()).await;
+    check(size::nodes(), scripts.into()).await;
 }

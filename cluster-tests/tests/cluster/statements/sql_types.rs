@@ -33,7 +33,7 @@ fn parsed(mut row: Value) -> Value {
 
 #[tokio::test]
 async fn every_type_returns_its_value() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         ALL_TYPES,
         "CREATE TOPIC {ns}.out",
@@ -85,7 +85,7 @@ async fn every_type_returns_its_value() {
 
 #[tokio::test]
 async fn the_same_values_as_parameters() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[ALL_TYPES]).await;
     let sql = own.sql(
         "INSERT INTO {ns}.everything (id, a, b, c, d, e, f, g, h, i, j, k, l, m, o, p)
@@ -128,7 +128,7 @@ async fn the_same_values_as_parameters() {
 
 #[tokio::test]
 async fn an_array_is_json_where_the_statement_needs_json() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY, doc JSONB, tags TEXT[])"])
         .await;
     let insert = own.sql("INSERT INTO {ns}.t VALUES ($1, $2, $3)");
@@ -142,7 +142,7 @@ async fn an_array_is_json_where_the_statement_needs_json() {
 
 #[tokio::test]
 async fn parameters_must_fit_the_statement() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY)"])
         .await;
     let select = own.sql("SELECT * FROM {ns}.t WHERE id = $1");
@@ -163,7 +163,7 @@ async fn parameters_must_fit_the_statement() {
 
 #[tokio::test]
 async fn invalid_values_change_nothing() {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[ALL_TYPES]).await;
     let wrong = [
         ("a", "'perhaps'"),

@@ -1,14 +1,13 @@
-//! Several tests use the same cluster. This module gives each of them its own users and namespace.
+//! A cluster with the users and the namespace that most tests need.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use cluster_tests::{Cluster, Reply, User};
+use cluster_tests::{Cluster, Reply, User, size};
 use serde_json::json;
 
 /// The users and the namespace of a test.
 pub struct Own {
-    pub cluster: Arc<Cluster>,
+    pub cluster: Cluster,
     /// A user with the role `system`.
     pub root: User,
     /// A user with the role `service`.
@@ -24,8 +23,18 @@ pub struct Own {
 static NEXT: AtomicU32 = AtomicU32::new(1);
 
 impl Own {
+    /// Starts three nodes.
     pub async fn new() -> Own {
-        let cluster = Cluster::shared().await;
+        Own::with_nodes(3).await
+    }
+
+    /// Starts the nodes of a test that checks neither a fault, forwarding nor a promise.
+    pub async fn small() -> Own {
+        Own::with_nodes(size::nodes()).await
+    }
+
+    pub async fn with_nodes(nodes: usize) -> Own {
+        let cluster = Cluster::start(nodes).await;
         let root = cluster.root().await;
         let ns = format!("t{}", NEXT.fetch_add(1, Ordering::Relaxed));
         root.ok(&format!("CREATE NAMESPACE {ns}")).await;

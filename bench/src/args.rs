@@ -215,7 +215,7 @@ pub struct CompareArgs {
     #[arg(long, value_delimiter = ',', value_enum,
           default_values_t = Part::value_variants().to_vec())]
     pub parts: Vec<Part>,
-    /// Size of the rows and files to back up, in GiB; the disk needs about six times as much
+    /// Size of the data to back up and to copy, in GiB; the disk needs about six times as much
     #[arg(long, default_value_t = 1,
           value_parser = RangedU64ValueParser::<u64>::new().range(1..=GIB_MAX))]
     pub gib: u64,
@@ -374,6 +374,8 @@ pub enum Part {
     Files,
     /// Backup and restore, with Duet; only in the first round
     Backup,
+    /// Writes while a new node copies the data, with Duet; only in the first round
+    Join,
 }
 
 impl Part {
@@ -385,14 +387,16 @@ impl Part {
             Part::Answers | Part::Search | Part::Pgbench | Part::Sql => {
                 matches!(system, System::Duet | System::Postgres)
             }
-            Part::Follow | Part::Protocols | Part::Files | Part::Backup => system == System::Duet,
+            Part::Follow | Part::Protocols | Part::Files | Part::Backup | Part::Join => {
+                system == System::Duet
+            }
         }
     }
 
     /// Returns true if only the first round has the part. Such a part takes so long that its
     /// results hardly differ between rounds.
     pub fn runs_once(self) -> bool {
-        matches!(self, Part::Search | Part::Sql | Part::Backup)
+        matches!(self, Part::Search | Part::Sql | Part::Backup | Part::Join)
     }
 }
 

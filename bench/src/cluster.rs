@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use api::cluster::MemberRole;
+use api::cluster::{Member, MemberRole};
 use client::Client;
 use tokio::process::Command;
 
@@ -94,6 +94,31 @@ pub async fn start(servers: &mut Servers, program: &Path) -> Result<Nodes, Bench
     })
 }
 
+/// Starts another node, which joins the cluster of these members. Returns its name.
+pub fn grow(
+    servers: &mut Servers,
+    program: &Path,
+    members: &[Member],
+) -> Result<String, BenchError> {
+    let (number, addresses) = (members.len(), free_addresses(3)?);
+    let mut node = command(
+        program,
+        servers.directory(),
+        number,
+        addresses[0],
+        addresses[1],
+    );
+    node.args(["--pg", &addresses[2].to_string(), "--join", &members[0].rpc]);
+    servers.spawn(&name(number), &mut node)?;
+    Ok(name(number))
+}
+
+/// Returns the number of voters.
+pub fn voters(members: &[Member]) -> usize {
+    let votes = |member: &&Member| matches!(member.role, MemberRole::Leader | MemberRole::Follower);
+    members.iter().filter(votes).count()
+}
+
 fn name(number: usize) -> String {
     format!("node-{}", number + 1)
 }
@@ -145,10 +170,7 @@ async fn wait_for_voters(servers: &mut Servers, target: &Target) -> Result<(), B
         .build()?;
     let all_vote = async || {
         let status = client.cluster_status().await.ok()?.body;
-        let votes = |role| matches!(role, MemberRole::Leader | MemberRole::Follower);
-        let members = status.members.iter();
-        let voters = members.filter(|member| votes(member.role)).count();
-        (voters == COUNT && status.leader().is_some()).then_some(())
+        (voters(&status.members) == COUNT && status.leader().is_some()).then_some(())
     };
     servers.wait_for("all nodes were voters", all_vote).await
 }

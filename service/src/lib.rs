@@ -51,10 +51,6 @@ pub mod topics;
 
 #[cfg(test)]
 mod history_tests;
-// The budget is for this platform.
-#[cfg(test)]
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod instructions;
 mod limits;
 #[cfg(test)]
 mod pairs;

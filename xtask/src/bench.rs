@@ -1,38 +1,102 @@
 //! `cargo xtask bench`: compares Duet with other systems on this machine.
 
 use std::fs;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::cargo::Workspace;
-use crate::{sdk, setup};
+use crate::cargo::{self, Workspace};
+use crate::{dist, sdk, setup};
 
 /// Option of the benchmark program that names the directory for its results.
 const OUT: &str = "--out";
+/// Option that selects the build for tuning.
+const QUICK: &str = "--quick";
+/// What the quick build measures unless the arguments say otherwise. This takes about two minutes.
+const QUICK_DEFAULTS: [(&str, &str); 5] = [
+    ("--systems", "duet"),
+    ("--parts", "jobs,systems"),
+    ("--clients", "1,64"),
+    ("--seconds", "3"),
+    ("--rounds", "1"),
+];
+/// Both builds select these packages, so that their dependencies have the same features.
+const PACKAGES: [&str; 6] = ["-p", "node", "-p", "bench", "-p", "service"];
+/// The test that counts the instructions of an INSERT.
+const INSTRUCTIONS: [&str; 2] = ["--test", "instructions"];
 
-/// Returns the commands that build the server and the benchmark program, with line tables. In a
-/// single build, the client of NATS would change the features of the server's dependencies.
-pub fn build_commands(workspace: &Workspace) -> Result<[Command; 2]> {
-    let command = |package: &[&str]| -> Result<Command> {
-        let args = [&["--release", "--package"], package].concat();
-        let mut build = workspace.build_command("build", &args)?;
-        build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only");
-        // The packaged server has one unit too.
-        build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
-        Ok(build)
-    };
-    Ok([
-        command(&["node"])?,
-        command(&["bench", "--features", "nats"])?,
-    ])
+/// Builds the server and measures it.
+pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
+    let is_quick = args.iter().any(|arg| arg == QUICK);
+    setup::install_peers();
+    let mut build = command(workspace, "build", is_quick)?;
+    build.args(["--bin", "duet", "--bin", "bench"]);
+    if !is_quick {
+        cargo::run(&mut build)?;
+        return measure(workspace, &workspace.target_dir()?.join("release"), args);
+    }
+    setup::ensure_valgrind()?;
+    cargo::run(build.args(INSTRUCTIONS))?;
+    measure(workspace, &set_aside(workspace)?, &quick_args(args))?;
+    count_instructions(workspace)
 }
 
-/// Replaces this process with the benchmark program.
-pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
-    let programs = workspace.target_dir()?.join("release");
+/// Counts the instructions of an INSERT and of a join in the quick build. Returns an error if they
+/// exceed their budgets.
+pub fn count_instructions(workspace: &Workspace) -> Result<()> {
+    let mut test = command(workspace, "test", true)?;
+    test.arg("--quiet").args(INSTRUCTIONS);
+    cargo::run(test.args(["--", "--ignored", "--nocapture"]))
+}
+
+/// Returns a command of cargo for the release build, or for the quick one. They use the same
+/// profile, so that they share the optimised dependencies.
+fn command(workspace: &Workspace, subcommand: &str, is_quick: bool) -> Result<Command> {
+    let mut command = workspace.build_command(subcommand, &PACKAGES)?;
+    command.args(["--release", "--config", ".cargo/bench.toml"]);
+    if is_quick {
+        command.args(["--config", ".cargo/quick.toml"]);
+        // This variable would override the file.
+        command.env_remove("CARGO_INCREMENTAL");
+    }
+    // The RocksDB for development is slower, above all at checksums.
+    dist::link_rocksdb(workspace, &mut command)?;
+    Ok(command)
+}
+
+/// Moves the programs of the quick build to a directory of their own, which it returns. Otherwise
+/// somebody could take them for a release.
+fn set_aside(workspace: &Workspace) -> Result<PathBuf> {
+    let target = workspace.target_dir()?;
+    let directory = target.join("quick");
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
+    }
+    fs::create_dir(&directory)?;
+    for program in ["duet", "bench"] {
+        fs::rename(
+            target.join("release").join(program),
+            directory.join(program),
+        )?;
+    }
+    Ok(directory)
+}
+
+/// Returns the arguments of the benchmark program for the quick build.
+fn quick_args(args: &[String]) -> Vec<String> {
+    let missing = QUICK_DEFAULTS.iter().filter(|(name, _)| !has(args, name));
+    let defaults = missing.map(|(name, value)| format!("{name}={value}"));
+    let given = args.iter().filter(|arg| *arg != QUICK).cloned();
+    defaults.chain(given).collect()
+}
+
+fn has(args: &[String], option: &str) -> bool {
+    args.iter().any(|arg| arg.split('=').next() == Some(option))
+}
+
+/// Runs the benchmark program in a directory, with the server beside it.
+fn measure(workspace: &Workspace, programs: &Path, args: &[String]) -> Result<()> {
     let mut bench = Command::new(programs.join("bench"));
     bench
         .arg("compare")
@@ -51,7 +115,7 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
     if let Some(directory) = default_directory(workspace, args)? {
         bench.arg(OUT).arg(directory);
     }
-    Err(anyhow::Error::new(bench.args(args).exec()).context("cannot start the measurement"))
+    cargo::run(bench.args(args))
 }
 
 /// Installs the packages of the workers and of PGMQ, and returns the Python that has them.
@@ -82,11 +146,23 @@ fn pgmq(python: &Path) -> Result<PathBuf> {
 /// Returns the directory for the results, or none if the user has chosen one. A run with any other
 /// option is a trial, whose results must not replace the published ones in `docs`.
 fn default_directory(workspace: &Workspace, args: &[String]) -> Result<Option<PathBuf>> {
-    if args.iter().any(|arg| arg.split('=').next() == Some(OUT)) {
+    if has(args, OUT) {
         return Ok(None);
     }
     if args.is_empty() {
         return Ok(Some(workspace.root().join("docs")));
     }
     Ok(Some(workspace.target_dir()?.join("bench")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_replace_the_defaults_of_the_quick_build() {
+        let given = ["--parts=steps", "--quick", "--seconds", "9"].map(String::from);
+        let expected = "--systems=duet --clients=1,64 --rounds=1 --parts=steps --seconds 9";
+        assert_eq!(quick_args(&given).join(" "), expected);
+    }
 }

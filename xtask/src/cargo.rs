@@ -1,16 +1,15 @@
 //! Finds the workspace and its builds, and runs cargo.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::SystemTime;
-use std::{env, fs, io};
 
 use anyhow::{Context, Result, bail};
 
 use crate::rocksdb;
 
-/// File in the target directory with the path of the checkout that was built there last.
-const CHECKOUT_MARK: &str = ".duet-checkout";
+/// Environment variable with the program that compiles Duet's own crates; see `.cargo/config.toml`.
+const WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
 
 /// With these arguments, dependencies have the same features as in a build of all tests, so cargo
 /// compiles them only once. `--examples` adds the features that dev-dependencies enable.
@@ -20,7 +19,8 @@ pub struct Workspace {
     root: PathBuf,
     /// Directory of this profile's binaries, which contains this program.
     bin_dir: PathBuf,
-    locked: bool,
+    /// True if builds must not change Cargo.lock, and lint Duet's crates while they compile them.
+    is_gate: bool,
     /// True if `.cargo/rocksdb.toml` selects the RocksDB that `cargo xtask setup` has compiled.
     rocksdb_is_ours: bool,
 }
@@ -44,14 +44,14 @@ impl Workspace {
             rocksdb_is_ours: rocksdb::is_configured(&root),
             root,
             bin_dir,
-            locked: false,
+            is_gate: false,
         })
     }
 
-    /// Returns the workspace with the setting that builds must not change Cargo.lock.
-    pub fn locked(self) -> Workspace {
+    /// Returns the workspace with the settings of the gate.
+    pub fn for_gate(self) -> Workspace {
         Workspace {
-            locked: true,
+            is_gate: true,
             ..self
         }
     }
@@ -87,9 +87,8 @@ impl Workspace {
 
     /// Returns a cargo command that compiles. `subcommand` may have two words (`nextest run`).
     pub fn build_command(&self, subcommand: &str, args: &[&str]) -> Result<Command> {
-        self.claim_target_dir(&self.root)?;
         let mut command = self.command(subcommand);
-        if self.locked {
+        if self.is_gate {
             command.arg("--locked");
         }
         command.args(args);
@@ -114,8 +113,9 @@ impl Workspace {
     /// Builds the server of another checkout, with the settings and the compiled dependencies of
     /// this one. [`Workspace::duet`] is that server until the next build.
     pub fn build_server_of(&self, checkout: &Path) -> Result<()> {
-        self.claim_target_dir(checkout)?;
         let mut command = self.command("build");
+        // With the same wrapper, its crates would replace those of this checkout.
+        command.env(WRAPPER, "");
         command
             .args(SAME_FEATURES)
             .args(["--locked", "--bin", "duet"]);
@@ -156,6 +156,9 @@ impl Workspace {
                 command.env_remove(&name);
             }
         }
+        if self.is_gate {
+            command.env(WRAPPER, self.root.join(".ci/lint.sh"));
+        }
         if self.rocksdb_is_ours {
             // Cargo passes these variables to this program. They would override a newer
             // configuration file.
@@ -165,38 +168,6 @@ impl Workspace {
         }
         command
     }
-
-    /// Makes sure that a build uses the sources of `checkout`.
-    ///
-    /// If two checkouts share a target directory, cargo could use the compiled crates of one for
-    /// the other. It does not notice the difference, because it compares only file times and paths
-    /// *within* the workspace. If another checkout was built last, this function therefore updates
-    /// the file times of all sources in this one.
-    fn claim_target_dir(&self, checkout: &Path) -> Result<()> {
-        let mark = self.bin_dir.join(CHECKOUT_MARK);
-        let here = checkout.to_string_lossy();
-        match fs::read_to_string(&mark) {
-            Ok(last) if last == here => return Ok(()),
-            Ok(_) => touch_sources(checkout)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => touch_sources(checkout)?,
-            Err(error) => return Err(error).context(format!("cannot read {}", mark.display())),
-        }
-        fs::write(&mark, here.as_bytes())
-            .with_context(|| format!("cannot write {}", mark.display()))
-    }
-}
-
-fn touch_sources(root: &Path) -> Result<()> {
-    let now = SystemTime::now();
-    for path in source_files(root)? {
-        let path = root.join(path);
-        fs::File::options()
-            .append(true)
-            .open(&path)
-            .and_then(|file| file.set_modified(now))
-            .with_context(|| format!("cannot mark {} as changed", path.display()))?;
-    }
-    Ok(())
 }
 
 /// Returns all files that git does not ignore, as paths relative to the root.
@@ -285,8 +256,6 @@ pub fn ensure_component(subcommand: &str, component: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -299,36 +268,17 @@ mod tests {
     }
 
     #[test]
-    fn another_checkout_updates_the_file_times() {
-        let dir = env::temp_dir().join(format!("xtask-claim-{}", std::process::id()));
-        let source = dir.join("checkout/lib.rs");
-        fs::create_dir_all(dir.join("checkout")).unwrap();
-        fs::write(&source, "").unwrap();
-        run(Command::new("git")
-            .args(["init", "-q"])
-            .current_dir(dir.join("checkout")))
-        .unwrap();
-        let old = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
-        let open = |file: &Path| fs::File::options().append(true).open(file).unwrap();
-        let modified = || fs::metadata(&source).unwrap().modified().unwrap();
-        let workspace = Workspace {
-            root: dir.join("checkout"),
-            bin_dir: dir.clone(),
-            locked: false,
-            rocksdb_is_ours: false,
-        };
-
-        for last in [None, Some("elsewhere")] {
-            if let Some(last) = last {
-                fs::write(dir.join(CHECKOUT_MARK), last).unwrap();
-            }
-            open(&source).set_modified(old).unwrap();
-            workspace.claim_target_dir(&workspace.root).unwrap();
-            assert!(modified() > old, "{last:?}");
+    fn only_tests_in_development_lose_their_optimisation() {
+        let wrapper = Workspace::locate().unwrap().root.join(".cargo/rustc.sh");
+        for (args, added) in [
+            ("-C debug-assertions=on --test -L a", " -C opt-level=0"),
+            ("--test -C debug-assertions=on", " -C opt-level=0"),
+            ("-C debug-assertions=on --crate-type lib", ""),
+            ("-C opt-level=3 --test", ""),
+        ] {
+            let mut echo = Command::new(&wrapper);
+            let output = echo.arg("echo").args(args.split(' ')).output().unwrap();
+            assert_eq!(output.stdout, format!("{args}{added}\n").as_bytes());
         }
-        open(&source).set_modified(old).unwrap();
-        workspace.claim_target_dir(&workspace.root).unwrap();
-        assert_eq!(modified(), old);
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -4,6 +4,7 @@
 //! dependency is `anyhow`, so it compiles quickly.
 
 mod bench;
+mod budget;
 mod cargo;
 mod dist;
 mod features;
@@ -17,6 +18,7 @@ mod setup;
 mod steps;
 mod test;
 mod tidy;
+mod usage;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -25,6 +27,7 @@ use anyhow::Result;
 
 use crate::cargo::Workspace;
 use crate::steps::Steps;
+use crate::usage::Usage;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
@@ -55,7 +58,10 @@ usage: cargo xtask COMMAND
                         --parts steps,search, --gib N, --rows-millions N, --clients 1,64,
                         --rounds N, --answers 20,200, --answer-rounds N, --jobs 1,16,
                         --search-rows N, --out DIR
-  dist [OPTIONS]        build a release and package it in target/dist; --binary PATH packages an
+  bench --quick [ARGS]  the same with an incremental build for tuning, by default only for Duet's
+                        writes, reads and jobs; then count the instructions of an INSERT
+  dist [OPTIONS]        build a release and package it in target/dist; --dev packages the server of
+                        `chat` and `test` instead, within minutes; --binary PATH packages an
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
                         version for this machine, --out DIR is another directory, and with
                         --all-platforms the npm package depends on the binaries of all platforms
@@ -65,15 +71,9 @@ usage: cargo xtask COMMAND
   verify                check formatting, lints and house rules without changing files
   fix                   format, and apply the linters' suggestions
   tidy                  check the house rules only
-  ci                    run verify and test without changing Cargo.lock
+  ci                    run the checks of verify, and test, without changing Cargo.lock
 ";
 
-/// Arguments of the two runs of clippy that check all code. The benchmark's client of NATS changes
-/// the features of tokio and serde, so in one run cargo would check DataFusion again.
-const LINTED: [&[&str]; 2] = [
-    &["--all-targets", "--workspace", "--exclude", "bench"],
-    &["--all-targets", "--package", "bench", "--features", "nats"],
-];
 /// Exit code for an invalid command line, as for `duet`.
 const EXIT_USAGE: u8 = 2;
 
@@ -148,7 +148,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
         "test" => {
             let options = test::Options::parse(args)?;
             prepare(&workspace)?;
-            Steps::timed(|steps| test::run(&workspace, &options, steps))?;
+            Steps::timed(&workspace, |steps| test::run(&workspace, &options, steps))?;
         }
         "chaos" => {
             prepare(&workspace)?;
@@ -171,13 +171,6 @@ fn run(command: &str, args: &[String]) -> Result<()> {
         }
         "bench" => {
             prepare(&workspace)?;
-            setup::install_peers();
-            for mut build in bench::build_commands(&workspace)? {
-                // Link the RocksDB for releases. The one for development is slower, above all at
-                // checksums.
-                dist::link_rocksdb(&workspace, &mut build)?;
-                cargo::run(&mut build)?;
-            }
             bench::run(&workspace, args)?;
         }
         "dist" => dist::run(&workspace, args)?,
@@ -195,13 +188,16 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             let items = releases::rust_items(&workspace, commit(command, args)?)?;
             print!("{items}");
         }
-        "verify" => Steps::timed(|steps| verify(&workspace, steps))?,
+        "verify" => Steps::timed(&workspace, |steps| {
+            check_sources(&workspace, steps)?;
+            steps.run("clippy", || clippy(&workspace, &["--", "-D", "warnings"]))
+        })?,
         "fix" => {
             prepare(&workspace)?;
             fix(&workspace)?;
         }
         "tidy" => tidy::run(workspace.root())?,
-        "ci" => Steps::timed(|steps| ci(&workspace.locked(), steps))?,
+        "ci" => ci(&workspace.for_gate())?,
         other => return Err(Usage(format!("unknown command `{other}`\n\n{USAGE}")).into()),
     }
     Ok(())
@@ -212,18 +208,6 @@ fn prepare(workspace: &Workspace) -> Result<()> {
     setup::ensure()?;
     rocksdb::ensure(workspace)
 }
-
-/// An invalid command line, reported with [`EXIT_USAGE`].
-#[derive(Debug)]
-pub struct Usage(pub String);
-
-impl std::fmt::Display for Usage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Usage {}
 
 /// Replaces this process with `duet demo`, which then receives the signals and sets the exit code.
 fn demo(workspace: &Workspace, args: &[String]) -> Result<()> {
@@ -258,8 +242,8 @@ fn planted(workspace: &Workspace, args: &[String]) -> Result<()> {
     cargo::run(cases.env(servers::PLANTED, with_bugs.path()))
 }
 
-/// Runs the checks, the quickest first, and stops at the first that fails.
-fn verify(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
+/// Runs the checks that compile nothing, the quickest first, and stops at the first that fails.
+fn check_sources(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
     cargo::ensure_component("fmt", "rustfmt")?;
     cargo::ensure_component("clippy", "clippy")?;
     // rustfmt prints colours even if stdout is not a terminal.
@@ -273,13 +257,14 @@ fn verify(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
     steps.run("features", || features::check(workspace))?;
     steps.run("formatting", || workspace.cargo("fmt", &format))?;
     steps.run("Python and TypeScript", || sdk::check(workspace.root()))?;
-    steps.run("compilers and RocksDB", || prepare(workspace))?;
-    steps.run("clippy", || clippy(workspace, &["--", "-D", "warnings"]))
+    steps.run("compilers and RocksDB", || prepare(workspace))
 }
 
 fn clippy(workspace: &Workspace, args: &[&str]) -> Result<()> {
-    let run = |linted| workspace.build("clippy", &[linted, args].concat());
-    LINTED.into_iter().try_for_each(run)
+    workspace.build(
+        "clippy",
+        &[&["--all-targets", "--workspace"], args].concat(),
+    )
 }
 
 fn fix(workspace: &Workspace) -> Result<()> {
@@ -291,7 +276,10 @@ fn fix(workspace: &Workspace) -> Result<()> {
     sdk::fix(workspace.root())
 }
 
-fn ci(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
-    verify(workspace, steps)?;
-    test::run(workspace, &test::Options::default(), steps)
+/// Runs the gate. Its build of the tests also lints them.
+fn ci(workspace: &Workspace) -> Result<()> {
+    Steps::timed(workspace, |steps| {
+        check_sources(workspace, steps)?;
+        test::run(workspace, &test::Options::default(), steps)
+    })
 }

@@ -1,21 +1,50 @@
 //! Runs the steps of a command and reports where the time went.
 
 use std::fmt::Write;
+use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::budget::{self, Figures, TestTimes};
+use crate::cargo::Workspace;
+
 /// The steps that have run, with their durations.
 #[derive(Debug, Default)]
-pub struct Steps(Vec<(&'static str, Duration)>);
+pub struct Steps {
+    durations: Vec<(&'static str, Duration)>,
+    /// The name of a tier whose tests have all run, and their times.
+    pub tier: Option<(&'static str, TestTimes)>,
+}
 
 impl Steps {
     /// Runs a command, and then prints the duration of each of its steps, even if one has failed.
-    pub fn timed(command: impl FnOnce(&mut Steps) -> Result<()>) -> Result<()> {
+    pub fn timed(
+        workspace: &Workspace,
+        command: impl FnOnce(&mut Steps) -> Result<()>,
+    ) -> Result<()> {
         let mut steps = Steps::default();
         let result = command(&mut steps);
-        print!("{}", table("time of each step", steps.0));
-        result
+        let report = steps.report(workspace).map(|report| print!("{report}"));
+        result.and(report)
+    }
+
+    /// Returns the times. Those of a whole tier are also written to the target directory.
+    fn report(self, workspace: &Workspace) -> Result<String> {
+        let Some((tier, times)) = &self.tier else {
+            return Ok(table("time of each phase", self.durations));
+        };
+        let committed = fs::read_to_string(workspace.root().join(budget::FILE));
+        let committed = Figures::parse(&committed.context(budget::FILE)?)?;
+        let figures = Figures::of(&self.durations, times, &committed);
+        let mut report = figures.report(times, &committed);
+        let target = workspace.target_dir()?;
+        if *tier == "gate" {
+            report += &figures.verdict();
+            fs::write(target.join("gate-figures.txt"), figures.text())?;
+        }
+        fs::write(target.join(format!("{tier}-times.txt")), &report)?;
+        Ok(report)
     }
 
     /// Runs a step. Its error names the step.
@@ -23,7 +52,7 @@ impl Steps {
         println!("xtask: {name}");
         let started = Instant::now();
         let result = step();
-        self.0.push((name, started.elapsed()));
+        self.durations.push((name, started.elapsed()));
         result.context(name)
     }
 }
@@ -78,6 +107,6 @@ mod tests {
         let failed = steps.run::<()>("formatting", || anyhow::bail!("a line is too long"));
         let error = format!("{:#}", failed.unwrap_err());
         assert_eq!(error, "formatting: a line is too long");
-        assert_eq!(steps.0[0].0, "formatting");
+        assert_eq!(steps.durations[0].0, "formatting");
     }
 }

@@ -7,30 +7,47 @@ use std::{env, fs, io, thread};
 
 use anyhow::{Result, ensure};
 
+use crate::budget::{self, TestTimes};
 use crate::cargo::{self, Workspace};
 use crate::resume::{self, Passed};
 use crate::servers::{self, Pinned};
 use crate::steps::{self, Steps};
-use crate::{Usage, bench, readme, releases, sdk, setup};
+use crate::usage::Usage;
+use crate::{bench, readme, releases, sdk, setup};
 
 /// Environment variable with the path of the server's binary, for the tests in `cluster-tests`.
 const DUET_BIN: &str = "DUET_BIN";
 /// Environment variable with the path of the server from which a test upgrades.
 const DUET_OLD_BIN: &str = "DUET_OLD_BIN";
-/// Environment variable with the path of the server of that earlier release.
+/// Environment variables with the paths of the servers of these earlier releases.
+const DUET_F516A101_BIN: &str = "DUET_F516A101_BIN";
 const DUET_5024A059_BIN: &str = "DUET_5024A059_BIN";
+/// Environment variable that makes generators run widely, and more tests use three nodes.
+const DUET_TEST_FULL: &str = "DUET_TEST_FULL";
 /// Environment variable that makes the tests of size run at full size.
 const DUET_TEST_LARGE: &str = "DUET_TEST_LARGE";
 /// Environment variable with the Python that has the packages for the tests of the SDKs.
 const DUET_TEST_PYTHON: &str = "DUET_TEST_PYTHON";
 /// Environment variable with the Python that has the packages for the workers of the benchmark.
 const DUET_BENCH_PYTHON: &str = "DUET_BENCH_PYTHON";
+/// Environment variable with the directory into which `.ci/cpu-time.sh` writes.
+const DUET_TEST_TIMES: &str = "DUET_TEST_TIMES";
 /// Environment variable with the number of slots for tests.
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Slots for each core. `.config/nextest.toml` says how many of them a test takes.
 const SLOTS_PER_CORE: usize = 4;
+/// Arguments of `cargo test` for the examples in doc comments, which only the Rust SDK has. The
+/// last two packages give its dependencies the features that they have in the build of all tests.
+const DOC_TESTS: [&str; 6] = [
+    "--quiet",
+    "--doc",
+    "--package=client",
+    "--package=duetdb",
+    "--package=cluster-tests",
+    "--package=node",
+];
 /// Number of tests in the list of the slowest.
-const SLOWEST: usize = 30;
+const SLOWEST: usize = 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Tier {
@@ -45,6 +62,15 @@ enum Tier {
 }
 
 impl Tier {
+    fn name(self) -> &'static str {
+        match self {
+            Tier::Fast => "fast",
+            Tier::Gate => "gate",
+            Tier::Full => "full",
+            Tier::Large => "large",
+        }
+    }
+
     fn has_all(self) -> bool {
         matches!(self, Tier::Full | Tier::Large)
     }
@@ -100,6 +126,7 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     let needs = |variable| env::var_os(variable).is_none();
     for (variable, commit, is_tested) in [
         (DUET_OLD_BIN, releases::LATEST, has_all),
+        (DUET_F516A101_BIN, "f516a101", has_all),
         (DUET_5024A059_BIN, "5024a059", is_large && may_upgrade),
     ] {
         if is_tested && needs(variable) {
@@ -111,6 +138,10 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     if is_large && needs(servers::OPTIMISED) {
         let server = steps.run("optimised build", || servers::optimised(workspace))?;
         pinned.push((servers::OPTIMISED, server));
+    }
+    if is_large && is_whole {
+        setup::ensure_valgrind()?;
+        steps.run("instructions", || bench::count_instructions(workspace))?;
     }
     if has_all && needs(servers::PLANTED) {
         let server = steps.run("build with planted bugs", || servers::planted(workspace))?;
@@ -124,18 +155,35 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
         Pinned::new(&workspace.duet()?, workspace.bin_dir())?,
     ));
     variables.extend((pinned.iter()).map(|(variable, server)| (*variable, server.path().into())));
+    if has_all {
+        variables.push((DUET_TEST_FULL, "1".into()));
+    }
     if is_large {
         variables.push((DUET_TEST_LARGE, "1".into()));
     }
     if is_whole {
         // nextest cannot run these.
-        let examples = || workspace.build("test", &["--quiet", "--workspace", "--doc"]);
+        let examples = || workspace.build("test", &DOC_TESTS);
         steps.run("examples in doc comments", examples)?;
     }
     if is_whole && has_all {
         steps.run("commands in the manual", || readme::run(workspace))?;
     }
-    steps.run("tests", || nextest(workspace, options, &variables))
+    let times = workspace.bin_dir().join("test-times");
+    if times.exists() {
+        fs::remove_dir_all(&times)?;
+    }
+    fs::create_dir(&times)?;
+    variables.push((DUET_TEST_TIMES, times.clone().into()));
+    if !is_whole || options.resumes {
+        return steps.run("tests", || nextest(workspace, options, &variables));
+    }
+    let before = budget::time_unit()?;
+    let result = steps.run("tests", || nextest(workspace, options, &variables));
+    // Other programs can only make the work slower.
+    let unit = before.min(budget::time_unit()?);
+    steps.tier = Some((options.tier.name(), TestTimes::read(&times, unit)?));
+    result
 }
 
 /// Installs the tools that a tier needs. Returns the variables with which tests find them.
@@ -150,6 +198,10 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     let mut variables = vec![(DUET_TEST_PYTHON, python.into())];
     variables.push((DUET_BENCH_PYTHON, bench::python(workspace.root())?.into()));
     variables.push(("PATH", setup::python::path_for_tests(workspace.root())?));
+    // Without compiled modules, each start of Python would take seconds for its imports.
+    let modules = workspace.target_dir()?.join("python");
+    variables.push(("PYTHONPYCACHEPREFIX", modules.into()));
+    variables.push(("PYTHONDONTWRITEBYTECODE", OsString::new()));
     if tier.has_all() {
         setup::full::ensure()?;
     }
@@ -188,6 +240,11 @@ fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> R
     }
     let mut tests = workspace.build_command("nextest run", &selection)?;
     tests.args(["--no-tests", "fail"]).envs(variables.clone());
+    let runner = workspace.root().join(".ci/cpu-time.sh");
+    tests.args([
+        "--config",
+        &format!("target.'cfg(unix)'.runner=[{runner:?}]"),
+    ]);
     if env::var_os(THREADS).is_none() {
         let slots = thread::available_parallelism()?.get() * SLOTS_PER_CORE;
         tests.env(THREADS, slots.to_string());
@@ -198,8 +255,8 @@ fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> R
         some => vec!["--filterset", some],
     };
     let result = if options.filter.is_empty() {
-        let tier = format!("{:?}", options.tier).to_lowercase();
-        let mut passed = Passed::open(workspace, &tier, &binaries(workspace, variables)?)?;
+        let tier = options.tier.name();
+        let mut passed = Passed::open(workspace, tier, &binaries(workspace, variables)?)?;
         if options.resumes {
             let all = resume::list(workspace, &[&selection[..], &filterset].concat())?;
             let left = passed.resume(&all);
@@ -231,6 +288,7 @@ fn binaries(workspace: &Workspace, variables: &Variables) -> Result<Vec<PathBuf>
     for server in [
         DUET_BIN,
         DUET_OLD_BIN,
+        DUET_F516A101_BIN,
         DUET_5024A059_BIN,
         servers::PLANTED,
         servers::OPTIMISED,

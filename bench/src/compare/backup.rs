@@ -28,8 +28,8 @@ const ROWS_PER_STATEMENT: u64 = 3_000;
 /// Number of hashes of 32 characters in the text of a row.
 const HASHES_PER_ROW: u64 = 30;
 const STATEMENT_BYTES: u64 = ROWS_PER_STATEMENT * HASHES_PER_ROW * 32;
-/// Duration of each step that measures INSERTs. Steps are repeated until the backup is complete.
-const STEP: Length = Length {
+/// Duration of each step that measures INSERTs. Steps are repeated until the event has ended.
+pub const STEP: Length = Length {
     warm_up: Duration::ZERO,
     counted: Duration::from_secs(1),
 };
@@ -83,7 +83,7 @@ pub async fn measure(
 }
 
 /// Writes rows and files of about `bytes` together. Returns their exact size.
-async fn fill(client: &Client, bytes: u64) -> Result<u64, BenchError> {
+pub async fn fill(client: &Client, bytes: u64) -> Result<u64, BenchError> {
     let sql = "CREATE SHARED TABLE bench.notes (id TEXT PRIMARY KEY DEFAULT ULID(), msg TEXT)";
     client.sql(sql).await?;
     let statements = (bytes / 2).div_ceil(STATEMENT_BYTES);
@@ -107,7 +107,7 @@ async fn fill(client: &Client, bytes: u64) -> Result<u64, BenchError> {
 }
 
 /// Measures one client that inserts single rows at the leader.
-async fn measure_inserts(duet: &Duet, length: Length) -> Result<Recorder, BenchError> {
+pub async fn measure_inserts(duet: &Duet, length: Length) -> Result<Recorder, BenchError> {
     let bodies = bodies::inserts(TABLE);
     let leader = slice::from_ref(&duet.leader);
     let inserted = insert(&duet.bench, &bodies, leader, 1, length).await?;
@@ -115,9 +115,9 @@ async fn measure_inserts(duet: &Duet, length: Length) -> Result<Recorder, BenchE
     Ok(inserted.measured.recorder)
 }
 
-fn latency(recorder: &Recorder) -> Result<Latency, BenchError> {
+pub fn latency(recorder: &Recorder) -> Result<Latency, BenchError> {
     recorder.latency().ok_or_else(|| BenchError::NoSuccess {
-        step: "INSERT beside a backup".into(),
+        step: "INSERT with one client".into(),
         errors: recorder.errors_text(),
     })
 }

@@ -16,10 +16,10 @@ mod floor;
 pub mod handler;
 mod hot_row;
 mod jobs;
+mod join;
 mod large_queries;
-// Only `cargo xtask bench` compiles the client library for NATS. Other builds use `no_nats.rs`.
-#[cfg_attr(not(feature = "nats"), path = "no_nats.rs")]
 mod nats;
+mod nats_client;
 mod page;
 mod pgbench;
 mod postgres;
@@ -192,5 +192,6 @@ async fn measure(
         }
         (Part::Files, _) => files::measure(servers, program, results).await,
         (Part::Backup, _) => backup::measure(servers, program, args.gib, results).await,
+        (Part::Join, _) => join::measure(servers, program, args.gib, results).await,
     }
 }

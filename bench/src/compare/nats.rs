@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use async_nats::jetstream::{self, Context, stream};
 use bytes::Bytes;
+use serde_json::json;
 use tokio::process::Command;
 
+use super::nats_client::Connection;
 use super::programs;
 use super::results::{Operation, Results};
 use crate::bodies;
@@ -35,9 +36,9 @@ pub fn missing() -> Option<String> {
 /// Starts three servers and writes to a stream, at its leader.
 pub async fn measure(servers: &mut Servers, results: &mut Results) -> Result<(), BenchError> {
     let started = start(servers).await?;
-    let urls = &started.urls;
+    let clients = &started.clients;
     let (leader, version) = servers
-        .wait_for("the stream had a leader", async || create(urls).await)
+        .wait_for("the stream had a leader", async || create(clients).await)
         .await?;
     let (name, settings) = if started.synced {
         ("NATS", "`num_replicas: 3`, `sync_interval: always`")
@@ -57,9 +58,9 @@ pub async fn measure(servers: &mut Servers, results: &mut Results) -> Result<(),
     for clients in results.steps.clients.clone() {
         let mut callers = Vec::new();
         for number in 0..clients as usize {
-            let client = async_nats::connect(&leader).await;
+            let connection = Connection::open(leader).await;
             callers.push(Publisher {
-                stream: jetstream::new(client.map_err(BenchError::of(name))?),
+                connection: connection.map_err(BenchError::of(name))?,
                 texts: Arc::clone(&texts),
                 // Start each client with another text, so that they do not send the same one at the
                 // same time.
@@ -73,8 +74,8 @@ pub async fn measure(servers: &mut Servers, results: &mut Results) -> Result<(),
 }
 
 struct Started {
-    /// URLs for clients.
-    urls: Vec<String>,
+    /// Addresses for clients.
+    clients: Vec<SocketAddr>,
     /// True if the servers sync each message to disk before they confirm it.
     synced: bool,
 }
@@ -103,10 +104,7 @@ async fn start(servers: &mut Servers) -> Result<Started, BenchError> {
         servers.spawn(&name, Command::new(&program).arg("-c").arg(&path))?;
     }
     Ok(Started {
-        urls: clients
-            .iter()
-            .map(|client| format!("nats://{client}"))
-            .collect(),
+        clients: clients.to_vec(),
         synced,
     })
 }
@@ -137,36 +135,31 @@ fn configuration(
     )
 }
 
-/// Creates the stream, unless it exists. Returns the URL of its leader, and the version.
-async fn create(urls: &[String]) -> Option<(String, String)> {
-    let client = async_nats::connect(&urls[0]).await.ok()?;
-    let version = client.server_info().version;
-    let configuration = stream::Config {
-        name: STREAM.into(),
-        num_replicas: SERVERS,
-        ..stream::Config::default()
-    };
-    let stream = jetstream::new(client).create_stream(configuration).await;
-    let leader = stream.ok()?.cached_info().cluster.clone()?.leader?;
-    let number = (0..SERVERS).find(|&number| name(number) == leader)?;
-    Some((urls[number].clone(), version))
+/// Creates the stream, unless it exists. Returns the address of its leader, and the version.
+async fn create(clients: &[SocketAddr]) -> Option<(SocketAddr, String)> {
+    let mut connection = Connection::open(clients[0]).await.ok()?;
+    let subject = format!("$JS.API.STREAM.CREATE.{STREAM}");
+    let configuration = json!({"name": STREAM, "num_replicas": SERVERS}).to_string();
+    let stream = connection.request(&subject, configuration.as_bytes()).await;
+    let leader = &stream.ok()?["cluster"]["leader"];
+    let number = (0..SERVERS).find(|&number| *leader == name(number))?;
+    Some((clients[number], connection.version))
 }
 
 /// Publishes texts and waits until a majority has stored each.
 struct Publisher {
-    stream: Context,
+    connection: Connection,
     texts: Arc<[Bytes]>,
     next: usize,
 }
 
 impl Caller for Publisher {
     async fn call(&mut self) -> Result<(), Failure> {
-        let text = self.texts[self.next].clone();
+        let text = &self.texts[self.next];
         self.next = (self.next + 1) % self.texts.len();
-        let sent = self.stream.publish(STREAM, text).await;
-        let stored = sent.map_err(|error| Failure::of_peer(error.to_string()))?;
-        match stored.await {
-            Ok(_) => Ok(()),
+        match self.connection.request(STREAM, text).await {
+            Ok(stored) if stored["seq"].as_u64().is_some_and(|seq| seq > 0) => Ok(()),
+            Ok(refused) => Err(Failure::of_peer(refused["error"].to_string())),
             Err(error) => Err(Failure::of_peer(error.to_string())),
         }
     }

@@ -1,8 +1,8 @@
 //! Writes the results as the Markdown page docs/comparison.md.
 
 use super::results::{
-    BATCH, BackupTimes, Delivery, FileRates, MESSAGES, NodeMemory, Operation, Results, Row,
-    SqlTimes, TableTimes, clients, headline, median, subjects,
+    BATCH, BackupTimes, Delivery, FileRates, JoinTimes, MESSAGES, NodeMemory, Operation, Results,
+    Row, SqlTimes, TableTimes, clients, headline, median, subjects,
 };
 use super::sql::{CLIENTS, ROWS};
 use crate::recorder::Latency;
@@ -94,6 +94,7 @@ pub fn write(results: &Results, rows: &[Row]) -> String {
         page += &files(&results.files);
     }
     page += &results.backup.as_ref().map(backup).unwrap_or_default();
+    page += &results.join.as_ref().map(join).unwrap_or_default();
     if !results.floor.is_empty() && !results.round_trip.is_empty() {
         page += &floor(results);
     }
@@ -346,6 +347,22 @@ One client inserts single rows, one after the other:
         during.p99_ms,
         without.p50_ms,
         without.p99_ms,
+    )
+}
+
+fn join(times: &JoinTimes) -> String {
+    let (before, meanwhile) = (times.insert_before.p99_ms, times.insert_meanwhile.p99_ms);
+    format!(
+        "
+## A new node
+
+A fourth node on the same disk copies {:.1} GB of rows and files, and is a voter after {:.0} s.
+One client inserts single rows. Their p99 is {before:.2} ms before and {meanwhile:.2} ms meanwhile,
+which is {:.2} times as long. This is measured once.
+",
+        times.data_mb / 1_000.0,
+        times.seconds,
+        meanwhile / before,
     )
 }
 

@@ -81,6 +81,7 @@ pub struct Results {
     /// Transfers of a large file, one element for each round.
     pub files: Vec<FileRates>,
     pub backup: Option<BackupTimes>,
+    pub join: Option<JoinTimes>,
     /// Statements on many rows, one element for each system.
     pub sql: Vec<SqlTimes>,
     pub memory: Option<NodeMemory>,
@@ -172,6 +173,18 @@ pub struct BackupTimes {
     /// Latencies of one client that inserts single rows.
     pub insert_during_backup: Latency,
     pub insert_without_backup: Latency,
+}
+
+/// Times of a node that joins.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct JoinTimes {
+    /// Size of the texts and files.
+    pub data_mb: f64,
+    /// Time from the start of the node until it is a voter.
+    pub seconds: f64,
+    /// Latencies of one client that inserts single rows.
+    pub insert_before: Latency,
+    pub insert_meanwhile: Latency,
 }
 
 /// A measured system.
@@ -282,6 +295,7 @@ impl Results {
             deliveries: Vec::new(),
             files: Vec::new(),
             backup: None,
+            join: None,
             sql: Vec::new(),
             memory: None,
         }

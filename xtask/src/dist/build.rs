@@ -8,7 +8,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::cargo::{self, Workspace};
-use crate::rocksdb::{Library, RELEASE};
+use crate::rocksdb::{self, Library, RELEASE};
+use crate::setup;
 
 /// Compiler flags for the oldest supported processors.
 struct Baseline {
@@ -67,6 +68,17 @@ pub fn binary(workspace: &Workspace, target: &str) -> Result<PathBuf> {
         ensure_marked(&binary)?;
     }
     Ok(binary)
+}
+
+/// Builds the server for development, unless it is current. Returns the path of a copy without
+/// symbols.
+pub fn for_development(workspace: &Workspace) -> Result<PathBuf> {
+    setup::ensure()?;
+    rocksdb::ensure(workspace)?;
+    workspace.build_programs(&["duet"])?;
+    let (server, stripped) = (workspace.duet()?, workspace.bin_dir().join("duet-stripped"));
+    cargo::run(Command::new("strip").arg("-o").arg(&stripped).arg(server))?;
+    Ok(stripped)
 }
 
 /// Makes a build for `target` link a RocksDB that was compiled with the flags of its baseline. The

@@ -26,7 +26,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use self::release::{File, Release};
 use crate::cargo::{self, Workspace};
-use crate::{Usage, sdk, setup};
+use crate::usage::Usage;
+use crate::{sdk, setup};
 
 /// Shells for which Duet has completions, and the path of each file below the installation
 /// directory.
@@ -52,6 +53,8 @@ const SERVER_SUMMARY: &str = "The server and the command line of the database Du
 struct Options {
     /// Binary to package instead of building one.
     binary: Option<PathBuf>,
+    /// Whether to package the server of `cargo xtask chat` and of the tests instead of a release.
+    is_dev: bool,
     /// A binary of the same version for this machine. It creates the completions and manual pages
     /// if the packaged binary is for another platform.
     native: Option<PathBuf>,
@@ -67,6 +70,7 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
     let target = options.target.map_or_else(host_target, Ok)?;
     let binary = match options.binary {
         Some(binary) => binary,
+        None if options.is_dev => build::for_development(workspace)?,
         None => {
             setup::ensure()?;
             build::binary(workspace, &target)?
@@ -138,9 +142,13 @@ impl Options {
                 "--native" => options.native = Some(existing(value()?)?),
                 "--target" => options.target = Some(value()?.clone()),
                 "--out" => options.out = Some(std::path::absolute(value()?)?),
+                "--dev" => options.is_dev = true,
                 "--all-platforms" => options.all_platforms = true,
                 _ => return Err(Usage(format!("`dist` has no option `{flag}`")).into()),
             }
+        }
+        if options.is_dev && (options.binary.is_some() || options.target.is_some()) {
+            return Err(Usage("`dist --dev` takes neither --binary nor --target".into()).into());
         }
         Ok(options)
     }

@@ -286,6 +286,11 @@ pub fn ensure_unit_tests() -> Result<()> {
     if !cargo::has_subcommand("nextest") {
         cargo::run(Command::new("cargo").args(["install", "--locked", NEXTEST]))?;
     }
+    Ok(())
+}
+
+/// Installs valgrind, which counts instructions in the quick build.
+pub fn ensure_valgrind() -> Result<()> {
     ensure_all(COUNTING_NEEDS)
 }
 
@@ -367,7 +372,6 @@ pub fn report() {
         REDIS_NEEDS,
         NPM_NEEDS,
         DRIVER_NEEDS,
-        COUNTING_NEEDS,
     ]
     .into_iter();
     for need in needs.flatten() {

@@ -56,6 +56,7 @@ pub fn check(file: &File) -> Vec<Finding> {
     if file.is_rust() {
         length(file, &mut findings);
         ignored_tests(file, &mut findings);
+        doc_tests(file, &mut findings);
         sleeps(file, &mut findings);
         discarded_results(file, &mut findings);
         apply(file, &mut findings);
@@ -151,6 +152,22 @@ fn ignored_tests(file: &File, findings: &mut Vec<Finding>) {
         if line.trim() == "#[ignore]" {
             findings.push(file.finding(number, "add a reason: `#[ignore = \"…\"]`"));
         }
+    }
+}
+
+/// Finds examples in doc comments that no test would run.
+fn doc_tests(file: &File, findings: &mut Vec<Finding>) {
+    if ["client", "sdk"].contains(&file.top()) {
+        return;
+    }
+    let fences = file.lines().filter_map(|(number, line)| {
+        let line = line.trim_start();
+        let doc = line.strip_prefix("///").or(line.strip_prefix("//!"))?;
+        Some((number, doc.trim_start().strip_prefix("```")?))
+    });
+    for (number, _) in fences.step_by(2).filter(|(_, kind)| *kind != "text") {
+        let message = "only the examples of the Rust SDK run; write a test, or mark it as `text`";
+        findings.push(file.finding(number, message));
     }
 }
 
@@ -313,6 +330,13 @@ mod tests {
             "`HACK`",
         ];
         assert_findings(&check_text("a/b.rs", text), &says);
+    }
+
+    #[test]
+    fn only_the_rust_sdk_has_examples_in_doc_comments() {
+        let text = "//! ```text\n//! ```\n/// ```\n/// run();\n/// ```\n";
+        assert_findings(&check_text("sql/a.rs", text), &["sql/a.rs:3: only the"]);
+        assert_findings(&check_text("client/a.rs", text), &[]);
     }
 
     #[test]

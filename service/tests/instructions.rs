@@ -2,7 +2,11 @@
 //! make them slower unnoticed. Unlike times, such counts hardly depend on the machine and its load.
 //!
 //! One test runs another under callgrind, a tool of valgrind, which counts the instructions inside
-//! a function such as [`plan`].
+//! a function such as [`plan`]. `cargo xtask bench --quick` runs them in optimised code.
+
+#![cfg(test)]
+// The budget is for this platform.
+#![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,6 +17,8 @@ use bytes::Bytes;
 use raft::apply::apply_entry;
 use raft::codec;
 use raft::type_config::{LeaderId, LogEntry, LogId, Payload, Proposal};
+use service::auth::passwords::{Hasher, PasswordWork};
+use service::inject::{ClusterFacts, Ids};
 use sql::Param;
 use sql::{Catalog, Entropy, Inject, Planner, QueryEngine, Session, Statement, Transaction};
 use storage::rocks::RocksEngine;
@@ -25,11 +31,8 @@ use types::outcome::{CommandResult, Outcome};
 use types::schema::Role;
 use types::value::Value;
 
-use crate::auth::passwords::{Hasher, PasswordWork};
-use crate::inject::{ClusterFacts, Ids};
-
 /// The functions in the order in which they run, each with the instructions for one INSERT in the
-/// development profile.
+/// quick build.
 const BUDGET: [(&str, u64); 3] = [("plan", 205_000), ("encode", 20_400), ("apply", 101_000)];
 /// A count may exceed its budget by this much, because it depends a little on the versions of Rust
 /// and of the C library, and on the processor.
@@ -48,11 +51,12 @@ const SETUP: [&str; 5] = [
 ];
 const INSERT: &str = "INSERT INTO demo.messages (id, author, body) VALUES ($1, $2, $3)";
 /// The tests that run under callgrind.
-const INSERTING: &str = "instructions::inserts_are_planned_encoded_and_applied";
-const READING: &str = "instructions::rows_are_read_and_joined";
+const INSERTING: &str = "inserts_are_planned_encoded_and_applied";
+const READING: &str = "rows_are_read_and_joined";
 const NOW: WallTimeUs = 1_776_513_600_000_000;
 
 #[test]
+#[ignore = "needs the quick build"]
 fn an_insert_takes_no_more_instructions_than_its_budget() {
     let counts = BUDGET.map(|(function, _)| (function, count_instructions(INSERTING, function)));
     println!("instructions for one INSERT: {counts:?}");
@@ -73,6 +77,7 @@ fn an_insert_takes_no_more_instructions_than_its_budget() {
 }
 
 #[test]
+#[ignore = "needs the quick build"]
 fn a_join_by_keys_takes_at_most_four_reads_by_key() {
     let [read, join] = ["read_by_key", "join_by_keys"].map(|of| count_instructions(READING, of));
     println!("instructions for a read by key: {read}, and for a join by keys: {join}");
@@ -94,7 +99,7 @@ fn count_instructions(test: &str, function: &str) -> u64 {
     valgrind.arg(std::env::current_exe().unwrap());
     valgrind.args(["--exact", test, "--test-threads=1"]);
     let output = valgrind.output();
-    let output = output.expect("valgrind must be installed: run `cargo xtask setup`");
+    let output = output.expect("valgrind must be installed: run `cargo xtask bench --quick`");
     assert!(output.status.success(), "{valgrind:?}: {output:#?}");
 
     let written = fs::read_to_string(file).unwrap();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use openraft::errors::{InitializeError as CoreInitializeError, RaftError};
 use tokio::sync::watch;
 use types::command::{Claim, Envelope};
@@ -54,12 +55,17 @@ pub struct StateView {
 impl Raft {
     /// Opens the log and the state, and takes part in the cluster from then on. All tasks run on
     /// [`Options::runtime`].
-    pub async fn start(options: Options) -> Result<Raft, StartError> {
-        let runtime = options.runtime.clone();
-        let started = runtime.spawn(Replica::start(options)).await;
-        let replica = started.unwrap_or_else(|error| Err(Fatal::Core(error.to_string()).into()))?;
-        Ok(Raft {
-            replica: Erased::new(Arc::new(replica)),
+    pub fn start(options: Options) -> BoxFuture<'static, Result<Raft, StartError>> {
+        // The caller's crate would compile an `async fn`, and with it all of openraft. In
+        // development only this crate is optimised.
+        Box::pin(async move {
+            let runtime = options.runtime.clone();
+            let started = runtime.spawn(Replica::start(options)).await;
+            let replica =
+                started.unwrap_or_else(|error| Err(Fatal::Core(error.to_string()).into()))?;
+            Ok(Raft {
+                replica: Erased::new(Arc::new(replica)),
+            })
         })
     }
 

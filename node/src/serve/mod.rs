@@ -16,6 +16,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::StreamExt;
+use raft::rpc::{Connection, Routes};
 use raft::{Certificates, Member, Options, Raft, Removed, RpcService, Stopped};
 use service::Settings;
 use service::auth::documents::Documents;
@@ -32,7 +34,6 @@ use storage::chunks::ChunkStore;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use self::error::ServeError;
@@ -341,27 +342,23 @@ fn serve_rpc(
     let forward = forward::service(forwarded, service.authenticator());
     let (stop, stopped) = oneshot::channel::<()>();
     runtime.spawn(async move {
-        let server = raft::rpc::server()
-            .add_service(service)
+        let routes = Routes::new(service)
             .add_service(forward)
             .add_service(files)
             .add_service(relay);
-        let stopped = async { drop(stopped.await) };
-        let served = match tls {
-            Some(tls) => {
-                let incoming = ReceiverStream::new(tls::connections(listener, tls))
-                    .map(|(connection, _)| Ok::<_, io::Error>(connection));
-                server.serve_with_incoming_shutdown(incoming, stopped).await
-            }
-            None => {
-                // tonic's own accept loop spins when no file descriptor is left.
-                let incoming = futures::stream::unfold(listener, |listener| async {
-                    let (connection, _) = accept::next(&listener, "RPC").await;
-                    Some((Ok::<_, io::Error>(connection), listener))
-                });
-                server.serve_with_incoming_shutdown(incoming, stopped).await
-            }
+        let connections = match tls {
+            Some(tls) => ReceiverStream::new(tls::connections(listener, tls))
+                .map(|(connection, _)| Box::new(connection) as Box<dyn Connection>)
+                .boxed(),
+            // tonic's own accept loop spins when no file descriptor is left.
+            None => futures::stream::unfold(listener, |listener| async {
+                let (connection, _) = accept::next(&listener, "RPC").await;
+                Some((Box::new(connection) as Box<dyn Connection>, listener))
+            })
+            .boxed(),
         };
+        let stopped = Box::pin(async { drop(stopped.await) });
+        let served = raft::rpc::serve(routes, connections, stopped).await;
         if let Err(error) = served {
             tracing::error!(%error, "the RPC listener failed");
         }

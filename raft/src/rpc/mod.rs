@@ -14,11 +14,18 @@ pub(crate) mod convert;
 
 mod reread;
 
+use std::io;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Server;
+use tonic::transport::server::Connected;
 
 pub use reread::{MessageKind, reread};
+pub use tonic::service::Routes;
 
 /// Time between keep-alive pings on an idle connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -37,6 +44,28 @@ pub fn server() -> Server {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+}
+
+/// A connection from another node, with or without TLS.
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+impl Connected for Box<dyn Connection> {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+/// Serves these connections with [`server`] until `stopped` is ready. This function is not generic,
+/// so that tonic's server is compiled once, and in this crate, which is optimised in development.
+pub fn serve(
+    routes: Routes,
+    connections: BoxStream<'static, Box<dyn Connection>>,
+    stopped: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    let (server, incoming) = (server().add_routes(routes), connections.map(io::Result::Ok));
+    Box::pin(server.serve_with_incoming_shutdown(incoming, stopped))
 }
 
 /// The names of the calls.

@@ -196,8 +196,13 @@ fn encoded(value: &Value) -> Vec<u8> {
     key
 }
 
+/// Returns the number of cases, of which the gate runs a tenth.
+fn cases() -> u32 {
+    std::env::var_os("DUET_TEST_FULL").map_or(2_000, |_| 20_000)
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(20_000))]
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
 
     #[test]
     fn encoded_values_sort_like_their_values((a, b) in any_pair()) {

@@ -29,8 +29,9 @@ CASES = [
     for point in POINTS
     if not (point == "approval" and kind in OF_SERVICES)
 ]
+SAMPLED = 3 if "DUET_TEST_FULL" in os.environ else 1
 if os.environ.get("DUET_TEST_LARGE") != "1":
-    CASES = random.Random(os.environ.get("DUET_TEST_SEED", "0")).sample(CASES, 3)
+    CASES = random.Random(os.environ.get("DUET_TEST_SEED", "0")).sample(CASES, SAMPLED)
 
 
 @pytest.fixture(scope="module")

@@ -31,12 +31,13 @@ const STOPPED = {
 const OF_MODEL = ["429", "503", "stall", "cut"];
 const OTHERS = ["stop", "SIGTERM", "SIGKILL", "leader"];
 const SEED = process.env.DUET_TEST_SEED || "0";
+const SAMPLED = process.env.DUET_TEST_FULL ? 2 : 1;
 
 function sample(kinds, points) {
   const all = kinds.flatMap((kind) => points.map((point) => [kind, point]));
   if (process.env.DUET_TEST_LARGE === "1") return all;
   const rank = (each) => createHash("sha256").update(`${SEED} ${each}`).digest().readUInt32BE();
-  return all.sort((first, second) => rank(first) - rank(second)).slice(0, 2);
+  return all.sort((first, second) => rank(first) - rank(second)).slice(0, SAMPLED);
 }
 
 const { url, control, stop } = await startProvider();

@@ -363,6 +363,8 @@ test("a stop fails a running tool, and keeps only its earlier writes", async (t)
   await begun;
   await transport.stop("c");
   await until(async () => outline((await load(alice)).chat) === "I need the tool, output-error");
+  // The page shows that before the worker has noticed the stop.
+  await until(async () => (await todos(alice)).length > 0);
   finish.open();
   assert.deepEqual([await ask(transport, "Hi"), await todos(alice)], ["Hello", ["Early"]]);
 });

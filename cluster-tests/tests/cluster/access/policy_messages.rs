@@ -10,7 +10,7 @@ const ENABLE: &str = "ALTER TABLE {ns}.t ENABLE ROW LEVEL SECURITY";
 /// Returns a topic `out` with Alice's message of the table `t`, and a published one. Alice has a
 /// grant by name on all topics, and Bob has one through his role.
 async fn topic(kind: &str) -> Own {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         &format!("CREATE {kind} TABLE {{ns}}.t (id INT PRIMARY KEY)"),
         "CREATE TOPIC {ns}.out; CREATE TOPIC {ns}.dead",

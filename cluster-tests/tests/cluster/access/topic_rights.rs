@@ -10,7 +10,7 @@ use crate::transactions::open_transactions::Open;
 /// Returns a topic whose offsets 0 to 1,199 belong to Bob. Alice has the next one, and the last has
 /// no owner.
 async fn topic() -> Own {
-    let own = Own::new().await;
+    let own = Own::small().await;
     own.given(&[
         "CREATE USER TABLE {ns}.t (id INT PRIMARY KEY)",
         "CREATE TABLE {ns}.shared (id INT PRIMARY KEY)",

@@ -8,7 +8,10 @@ use crate::messages::groups::Jobs;
 use crate::support::own::Own;
 
 async fn jobs(count: u32) -> (Own, Jobs) {
-    let own = Own::new().await;
+    with_jobs(Own::small().await, count).await
+}
+
+async fn with_jobs(own: Own, count: u32) -> (Own, Jobs) {
     let jobs = Jobs::create(&own.root, &own.ns, 1).await;
     if count > 0 {
         jobs.add(&own.root, 0..count).await;
@@ -185,7 +188,7 @@ async fn sql_consumes_and_acks_like_http() {
 
 #[tokio::test]
 async fn a_long_poll_returns_after_a_write_on_another_node() {
-    let (own, jobs) = jobs(1).await;
+    let (own, jobs) = with_jobs(Own::new().await, 1).await;
     let urls = own.cluster.urls();
     for (number, group) in [(1_u32, None), (2, Some("g"))] {
         let body = json!({

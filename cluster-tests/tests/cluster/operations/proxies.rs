@@ -1,5 +1,6 @@
 //! `--trusted-proxies`. These tests play the proxy, at 127.0.0.1; `nginx.rs` runs a real one.
 
+use cluster_tests::cluster::REAL_HASHES;
 use cluster_tests::http::connect_from_elsewhere;
 use cluster_tests::lab::process::{self, FileLimit};
 use cluster_tests::{Cluster, ROOT_PASSWORD, User};
@@ -57,7 +58,7 @@ async fn every_node_records_the_client_that_a_trusted_proxy_names() {
 
 #[tokio::test]
 async fn wrong_passwords_of_one_client_keep_no_other_out() {
-    let cluster = Cluster::start_with(1, &[TRUSTED]).await;
+    let cluster = Cluster::start_with(1, &[TRUSTED, REAL_HASHES]).await;
     let api = cluster.api();
     let log_in = async |client: &str, password: &str| {
         let body = json!({"user": "root", "password": password});

@@ -6,7 +6,15 @@ use serde_json::{Value, json};
 use crate::support::own::Own;
 
 async fn own() -> Own {
-    let own = Own::new().await;
+    with_table(Own::small().await).await
+}
+
+/// Same as [`own`], with three nodes in every tier.
+async fn replicated() -> Own {
+    with_table(Own::new().await).await
+}
+
+async fn with_table(own: Own) -> Own {
     own.given(&[
         "CREATE TABLE {ns}.t (id INT PRIMARY KEY, v TEXT NOT NULL DEFAULT 'v', n INT)",
         "CREATE TOPIC {ns}.out",
@@ -121,7 +129,7 @@ async fn now_and_use_apply_to_the_whole_transaction() {
 
 #[tokio::test]
 async fn a_repeated_transaction_has_a_result_per_statement() {
-    let own = own().await;
+    let own = replicated().await;
     let sql = "BEGIN; INSERT INTO {ns}.t (id) VALUES (1); SELECT repeat('x', 100000); COMMIT";
     let headers = [("Idempotency-Key", "large")];
     let url = own.root.api().next_url();
@@ -134,7 +142,7 @@ async fn a_repeated_transaction_has_a_result_per_statement() {
 
 #[tokio::test]
 async fn a_message_keeps_the_column_names_of_its_time() {
-    let own = own().await;
+    let own = replicated().await;
     own.given(&[
         "INSERT INTO {ns}.t (id, n) VALUES (1, 5)",
         "ALTER TABLE {ns}.t RENAME COLUMN n TO amount",
@@ -209,7 +217,7 @@ async fn constraints_hold() {
 
 #[tokio::test]
 async fn concurrent_writers_of_one_key_leave_one_row() {
-    let own = own().await;
+    let own = replicated().await;
     let mut writers = tokio::task::JoinSet::new();
     for number in 0..12 {
         let root = own.root.clone();
@@ -232,7 +240,7 @@ async fn concurrent_writers_of_one_key_leave_one_row() {
 
 #[tokio::test]
 async fn concurrent_increments_are_all_counted() {
-    let own = own().await;
+    let own = replicated().await;
     own.given(&["INSERT INTO {ns}.t (id, n) VALUES (1, 0)"])
         .await;
     let mut writers = tokio::task::JoinSet::new();
@@ -391,7 +399,7 @@ async fn names_are_looked_up_in_the_requests_namespace() {
 
 #[tokio::test]
 async fn every_node_shows_users_their_own_rows_in_a_view() {
-    let own = own().await;
+    let own = replicated().await;
     own.given(&[
         "CREATE USER TABLE {ns}.notes (id INT PRIMARY KEY, n INT)",
         "CREATE VIEW {ns}.large AS SELECT id FROM {ns}.notes WHERE n > 10",
@@ -472,7 +480,7 @@ async fn a_misspelled_clause_is_an_error_with_its_position() {
 
 #[tokio::test]
 async fn system_tables_list_all_objects() {
-    let own = own().await;
+    let own = replicated().await;
     let tables = own.sql(
         "SELECT table_name, table_type FROM system.tables WHERE namespace_id = '{ns}' \
          ORDER BY table_name",
@@ -517,7 +525,7 @@ async fn system_tables_list_all_objects() {
 
 #[tokio::test]
 async fn a_row_and_the_deletion_of_its_parent_cannot_both_commit() {
-    let own = own().await;
+    let own = replicated().await;
     own.given(&[
         "CREATE TABLE {ns}.p (id INT PRIMARY KEY)",
         "CREATE TABLE {ns}.c (id INT PRIMARY KEY REFERENCES {ns}.p,

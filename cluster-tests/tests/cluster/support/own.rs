@@ -33,7 +33,7 @@ impl Own {
         Own::with_nodes(size::nodes()).await
     }
 
-    pub async fn with_nodes(nodes: usize) -> Own {
+    async fn with_nodes(nodes: usize) -> Own {
         let cluster = Cluster::start(nodes).await;
         let root = cluster.root().await;
         let ns = format!("t{}", NEXT.fetch_add(1, Ordering::Relaxed));

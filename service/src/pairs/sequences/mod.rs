@@ -239,6 +239,7 @@ themes! {
 
 /// Version 12 of apply has these faults, and old entries keep their meaning.
 #[test]
+#[ignore = "full tier"]
 fn the_faults_of_an_earlier_version_are_found() {
     let (theme, mut empty) = (Theme::read("operators"), Database::new());
     empty.run(&Case::parse("", "!version 12")).unwrap().unwrap();

@@ -60,18 +60,19 @@ const NOW: WallTimeUs = 1_776_513_600_000_000;
 fn an_insert_takes_no_more_instructions_than_its_budget() {
     let counts = BUDGET.map(|(function, _)| (function, count_instructions(INSERTING, function)));
     println!("instructions for one INSERT: {counts:?}");
-    let mut grown = Vec::new();
+    let mut changed = Vec::new();
     for ((function, budget), (_, count)) in BUDGET.into_iter().zip(counts) {
         assert!(count > 0, "valgrind counted nothing in `{function}`");
-        if count * 100 > budget * (100 + TOLERANCE_PERCENT) {
-            grown.push(format!("`{function}` grew from {budget} to {count}"));
+        // A budget far above its count would guard nothing.
+        if count * 100 > budget * (100 + TOLERANCE_PERCENT) || count * 2 < budget {
+            changed.push(format!("`{function}` went from {budget} to {count}"));
         }
     }
     assert!(
-        grown.is_empty(),
-        "one INSERT takes more instructions: {}. If the change justifies this, replace the value \
+        changed.is_empty(),
+        "the instructions of an INSERT have changed: {}. If that is justified, replace the value \
          of BUDGET in {} with {counts:?}",
-        grown.join(", "),
+        changed.join(", "),
         file!()
     );
 }

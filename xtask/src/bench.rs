@@ -44,7 +44,7 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
 
 /// Counts the instructions of an INSERT and of a join in the quick build. Returns an error if they
 /// exceed their budgets.
-pub fn count_instructions(workspace: &Workspace) -> Result<()> {
+fn count_instructions(workspace: &Workspace) -> Result<()> {
     let mut test = command(workspace, "test", true)?;
     test.arg("--quiet").args(INSTRUCTIONS);
     cargo::run(test.args(["--", "--ignored", "--nocapture"]))

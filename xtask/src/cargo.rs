@@ -19,8 +19,8 @@ pub struct Workspace {
     root: PathBuf,
     /// Directory of this profile's binaries, which contains this program.
     bin_dir: PathBuf,
-    /// True if builds must not change Cargo.lock, and lint Duet's crates while they compile them.
-    is_gate: bool,
+    locked: bool,
+    lints: bool,
     /// True if `.cargo/rocksdb.toml` selects the RocksDB that `cargo xtask setup` has compiled.
     rocksdb_is_ours: bool,
 }
@@ -44,14 +44,23 @@ impl Workspace {
             rocksdb_is_ours: rocksdb::is_configured(&root),
             root,
             bin_dir,
-            is_gate: false,
+            locked: false,
+            lints: false,
         })
     }
 
-    /// Returns the workspace with the settings of the gate.
-    pub fn for_gate(self) -> Workspace {
+    /// Returns the workspace with the setting that builds must not change Cargo.lock.
+    pub fn locked(self) -> Workspace {
         Workspace {
-            is_gate: true,
+            locked: true,
+            ..self
+        }
+    }
+
+    /// Returns the workspace with the setting that clippy compiles Duet's crates.
+    pub fn linting(self) -> Workspace {
+        Workspace {
+            lints: true,
             ..self
         }
     }
@@ -88,7 +97,7 @@ impl Workspace {
     /// Returns a cargo command that compiles. `subcommand` may have two words (`nextest run`).
     pub fn build_command(&self, subcommand: &str, args: &[&str]) -> Result<Command> {
         let mut command = self.command(subcommand);
-        if self.is_gate {
+        if self.locked {
             command.arg("--locked");
         }
         command.args(args);
@@ -156,7 +165,7 @@ impl Workspace {
                 command.env_remove(&name);
             }
         }
-        if self.is_gate {
+        if self.lints {
             command.env(WRAPPER, self.root.join(".ci/lint.sh"));
         }
         if self.rocksdb_is_ours {
@@ -268,14 +277,18 @@ mod tests {
     }
 
     #[test]
-    fn only_tests_in_development_lose_their_optimisation() {
+    #[cfg(target_os = "linux")]
+    fn the_wrapper_changes_only_programs_in_development() {
         let wrapper = Workspace::locate().unwrap().root.join(".cargo/rustc.sh");
-        for (args, added) in [
-            ("-C debug-assertions=on --test -L a", " -C opt-level=0"),
-            ("--test -C debug-assertions=on", " -C opt-level=0"),
-            ("-C debug-assertions=on --crate-type lib", ""),
-            ("-C opt-level=3 --test", ""),
+        let fixed = " -C relocation-model=static";
+        for (kind, profile, added) in [
+            ("--test", "debug", &*format!(" -C opt-level=0{fixed}")),
+            ("--crate-type bin", "debug", fixed),
+            ("--crate-type lib", "debug", ""),
+            ("--test", "release", ""),
+            ("--crate-type bin", "dist", ""),
         ] {
+            let args = format!("{kind} --out-dir /target/{profile}/deps -L a");
             let mut echo = Command::new(&wrapper);
             let output = echo.arg("echo").args(args.split(' ')).output().unwrap();
             assert_eq!(output.stdout, format!("{args}{added}\n").as_bytes());

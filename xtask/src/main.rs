@@ -74,6 +74,8 @@ usage: cargo xtask COMMAND
   ci                    run the checks of verify, and test, without changing Cargo.lock
 ";
 
+/// Arguments of cargo that select all code.
+const ALL_CODE: [&str; 2] = ["--all-targets", "--workspace"];
 /// Exit code for an invalid command line, as for `duet`.
 const EXIT_USAGE: u8 = 2;
 
@@ -188,16 +190,13 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             let items = releases::rust_items(&workspace, commit(command, args)?)?;
             print!("{items}");
         }
-        "verify" => Steps::timed(&workspace, |steps| {
-            check_sources(&workspace, steps)?;
-            steps.run("clippy", || clippy(&workspace, &["--", "-D", "warnings"]))
-        })?,
+        "verify" => verify(&workspace.linting())?,
         "fix" => {
             prepare(&workspace)?;
             fix(&workspace)?;
         }
         "tidy" => tidy::run(workspace.root())?,
-        "ci" => ci(&workspace.for_gate())?,
+        "ci" => ci(&workspace.locked().linting())?,
         other => return Err(Usage(format!("unknown command `{other}`\n\n{USAGE}")).into()),
     }
     Ok(())
@@ -260,18 +259,19 @@ fn check_sources(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
     steps.run("compilers and RocksDB", || prepare(workspace))
 }
 
-fn clippy(workspace: &Workspace, args: &[&str]) -> Result<()> {
-    workspace.build(
-        "clippy",
-        &[&["--all-targets", "--workspace"], args].concat(),
-    )
+fn verify(workspace: &Workspace) -> Result<()> {
+    Steps::timed(workspace, |steps| {
+        check_sources(workspace, steps)?;
+        // `cargo clippy` could take the results of another checkout for those of this one.
+        steps.run("clippy", || workspace.build("check", &ALL_CODE))
+    })
 }
 
 fn fix(workspace: &Workspace) -> Result<()> {
     cargo::ensure_component("fmt", "rustfmt")?;
     cargo::ensure_component("clippy", "clippy")?;
     // Without this flag, clippy refuses to change files with uncommitted changes.
-    clippy(workspace, &["--fix", "--allow-dirty"])?;
+    workspace.build("clippy", &[ALL_CODE, ["--fix", "--allow-dirty"]].concat())?;
     workspace.cargo("fmt", &["--all"])?;
     sdk::fix(workspace.root())
 }

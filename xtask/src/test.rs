@@ -139,10 +139,6 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
         let server = steps.run("optimised build", || servers::optimised(workspace))?;
         pinned.push((servers::OPTIMISED, server));
     }
-    if is_large && is_whole {
-        setup::ensure_valgrind()?;
-        steps.run("instructions", || bench::count_instructions(workspace))?;
-    }
     if has_all && needs(servers::PLANTED) {
         let server = steps.run("build with planted bugs", || servers::planted(workspace))?;
         pinned.push((servers::PLANTED, server));

@@ -10,7 +10,7 @@ use crate::postgres::clients::root;
 
 /// Returns a client whose namespace has the table `t` with one row.
 async fn with_table(cluster: &Cluster, namespace: &str) -> Client {
-    let client = root(cluster, 1).await;
+    let client = root(cluster, cluster.nodes().len() - 1).await;
     let create = format!(
         "CREATE NAMESPACE {namespace}; SET search_path TO {namespace};
          CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b TEXT); INSERT INTO t VALUES (0, 'A', 'B')"

@@ -11,7 +11,7 @@ use crate::postgres::clients::{config, root};
 use crate::postgres::time_zones::value;
 
 async fn connect(cluster: &Cluster, options: &str) -> Result<Client, tokio_postgres::Error> {
-    let mut config = config(cluster, 1, "root", ROOT_PASSWORD);
+    let mut config = config(cluster, cluster.nodes().len() - 1, "root", ROOT_PASSWORD);
     let (client, connection) = config.options(options).connect(NoTls).await?;
     tokio::spawn(connection);
     Ok(client)

@@ -33,7 +33,7 @@ use types::value::Value;
 
 /// The functions in the order in which they run, each with the instructions for one INSERT in the
 /// quick build.
-const BUDGET: [(&str, u64); 3] = [("plan", 205_000), ("encode", 20_400), ("apply", 101_000)];
+const BUDGET: [(&str, u64); 3] = [("plan", 96_700), ("encode", 8_400), ("apply", 49_400)];
 /// A count may exceed its budget by this much, because it depends a little on the versions of Rust
 /// and of the C library, and on the processor.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -143,18 +143,19 @@ fn rows_are_read_and_joined() {
     .map(|text| sql::parse(text).unwrap().remove(0));
     // Fill the caches.
     database.select(&join, 1);
-    assert_eq!(read_by_key(&database, &read), 2);
-    assert_eq!(join_by_keys(&database, &join), 3);
+    read_by_key(&database, &read);
+    join_by_keys(&database, &join);
+}
+
+// The compiler would merge these two functions if they had the same code.
+#[inline(never)]
+fn read_by_key(database: &Database, query: &Statement) {
+    assert_eq!(database.select(query, INSERTS), 2);
 }
 
 #[inline(never)]
-fn read_by_key(database: &Database, query: &Statement) -> usize {
-    database.select(query, INSERTS)
-}
-
-#[inline(never)]
-fn join_by_keys(database: &Database, query: &Statement) -> usize {
-    database.select(query, INSERTS)
+fn join_by_keys(database: &Database, query: &Statement) {
+    assert_eq!(database.select(query, INSERTS), 3);
 }
 
 /// Plans [`INSERTS`] executions of a prepared INSERT.

@@ -13,31 +13,26 @@ use crate::{dist, sdk, setup};
 const OUT: &str = "--out";
 /// Option that selects the build for tuning.
 const QUICK: &str = "--quick";
-/// What the quick build measures unless the arguments say otherwise. This takes about two minutes.
+/// What the quick build measures unless the arguments say otherwise. This takes about a minute.
 const QUICK_DEFAULTS: [(&str, &str); 5] = [
     ("--systems", "duet"),
     ("--parts", "jobs,systems"),
-    ("--clients", "1,64"),
-    ("--seconds", "3"),
+    ("--clients", "64"),
+    ("--seconds", "2"),
     ("--rounds", "1"),
 ];
 /// Both builds select these packages, so that their dependencies have the same features.
 const PACKAGES: [&str; 6] = ["-p", "node", "-p", "bench", "-p", "service"];
-/// The test that counts the instructions of an INSERT.
-const INSTRUCTIONS: [&str; 2] = ["--test", "instructions"];
 
 /// Builds the server and measures it.
 pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
     let is_quick = args.iter().any(|arg| arg == QUICK);
     setup::install_peers();
     let mut build = command(workspace, "build", is_quick)?;
-    build.args(["--bin", "duet", "--bin", "bench"]);
+    cargo::run(build.args(["--bin", "duet", "--bin", "bench"]))?;
     if !is_quick {
-        cargo::run(&mut build)?;
         return measure(workspace, &workspace.target_dir()?.join("release"), args);
     }
-    setup::ensure_valgrind()?;
-    cargo::run(build.args(INSTRUCTIONS))?;
     measure(workspace, &set_aside(workspace)?, &quick_args(args))?;
     count_instructions(workspace)
 }
@@ -45,8 +40,9 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
 /// Counts the instructions of an INSERT and of a join in the quick build. Returns an error if they
 /// exceed their budgets.
 fn count_instructions(workspace: &Workspace) -> Result<()> {
+    setup::ensure_valgrind()?;
     let mut test = command(workspace, "test", true)?;
-    test.arg("--quiet").args(INSTRUCTIONS);
+    test.args(["--quiet", "--test", "instructions"]);
     cargo::run(test.args(["--", "--ignored", "--nocapture"]))
 }
 
@@ -162,7 +158,7 @@ mod tests {
     #[test]
     fn arguments_replace_the_defaults_of_the_quick_build() {
         let given = ["--parts=steps", "--quick", "--seconds", "9"].map(String::from);
-        let expected = "--systems=duet --clients=1,64 --rounds=1 --parts=steps --seconds 9";
+        let expected = "--systems=duet --clients=64 --rounds=1 --parts=steps --seconds 9";
         assert_eq!(quick_args(&given).join(" "), expected);
     }
 }

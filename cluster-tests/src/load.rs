@@ -201,10 +201,14 @@ impl Load {
         );
     }
 
-    /// Stops the writers after their current write. Returns their records.
+    /// Tells the writers to stop after their current write.
+    pub fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Stops the writers, and returns their records.
     pub async fn finish(mut self) -> Vec<Op> {
-        // An error means that no writer is running.
-        let _ = self.stop.send(true);
+        self.stop();
         while let Some(writer) = self.writers.join_next().await {
             writer.expect("a writer does not panic");
         }

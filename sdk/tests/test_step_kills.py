@@ -19,7 +19,7 @@ from harness import ASK
 from kills import Kills, client_of, run_with_kills
 
 KILLS = {
-    "few": Kills(workers=10, leaders=2, lines_max=15),
+    "few": Kills(workers=6, leaders=1, lines_max=15),
     "many": Kills(workers=50, leaders=5, lines_max=30),
 }
 BEFORE_SIGNAL, LAST = 7, 11

@@ -60,8 +60,9 @@ impl Workloads {
     /// Stops the workloads and returns their results. W1-rows is the last, because it compares all
     /// nodes, which is only possible when no client writes.
     async fn finish(mut self, cluster: &Cluster, root: &User) -> Vec<Verdict> {
-        for workload in &mut self.others {
-            workload.stop().await;
+        self.rows.load().stop();
+        for workload in &self.others {
+            workload.stop();
         }
         let mut verdicts = Vec::new();
         for workload in self.others {

@@ -134,6 +134,10 @@ impl Agents {
 }
 
 impl Running for Agents {
+    fn stop(&self) {
+        self.producers.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

@@ -167,6 +167,10 @@ impl Backups {
 }
 
 impl Running for Backups {
+    fn stop(&self) {
+        self.maker.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict())
     }

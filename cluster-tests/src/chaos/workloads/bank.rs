@@ -77,6 +77,10 @@ impl Bank {
 }
 
 impl Running for Bank {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster))
     }

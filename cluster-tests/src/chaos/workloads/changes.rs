@@ -122,6 +122,10 @@ impl Changes {
 }
 
 impl Running for Changes {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

@@ -132,6 +132,10 @@ impl Families {
 }
 
 impl Running for Families {
+    fn stop(&self) {
+        self.producer.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(root))
     }

@@ -119,6 +119,10 @@ impl Churn {
 }
 
 impl Running for Churn {
+    fn stop(&self) {
+        self.editors.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

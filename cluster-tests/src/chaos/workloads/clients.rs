@@ -41,14 +41,19 @@ impl Tasks {
         self.tasks.spawn(task);
     }
 
-    /// Stops all tasks after their current request.
+    /// Tells all tasks to stop after their current request.
+    pub(super) fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Stops all tasks, and waits for them.
     pub(super) async fn finish(mut self) {
         self.end().await;
     }
 
     /// Same as [`Tasks::finish`], but without consuming the value. May be called several times.
     pub(super) async fn end(&mut self) {
-        self.stop.send_replace(true);
+        self.stop();
         while let Some(task) = self.tasks.join_next().await {
             task.expect("a client does not panic");
         }

@@ -165,6 +165,10 @@ impl Constraints {
 }
 
 impl Running for Constraints {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

@@ -122,10 +122,8 @@ impl Files {
 }
 
 impl Running for Files {
-    /// Stops the clients early, so that the cluster can remove the files of deleted rows while the
-    /// other workloads are checked.
-    fn stop(&mut self) -> Task<'_, ()> {
-        Box::pin(self.crowd.end())
+    fn stop(&self) {
+        self.crowd.stop();
     }
 
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {

@@ -128,6 +128,10 @@ impl Groups {
 }
 
 impl Running for Groups {
+    fn stop(&self) {
+        self.producers.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(root))
     }

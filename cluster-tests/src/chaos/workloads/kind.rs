@@ -16,11 +16,9 @@ pub(super) struct Kind {
 
 /// A running workload.
 pub(in crate::chaos) trait Running: fmt::Debug {
-    /// Stops the clients before the checks of all workloads begin. Only workloads that check what
-    /// the cluster does some time after the last request need this.
-    fn stop(&mut self) -> Task<'_, ()> {
-        Box::pin(async {})
-    }
+    /// Tells the clients that bring new work to stop, so that they do not slow down the checks of
+    /// other workloads.
+    fn stop(&self);
 
     /// Stops the clients and runs the checks.
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict>;

@@ -176,6 +176,10 @@ impl Leases {
 }
 
 impl Running for Leases {
+    fn stop(&self) {
+        self.producers.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(root))
     }

@@ -102,6 +102,10 @@ impl Lists {
 }
 
 impl Running for Lists {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(root))
     }

@@ -108,6 +108,10 @@ impl Queues {
 }
 
 impl Running for Queues {
+    fn stop(&self) {
+        self.producer.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(root))
     }

@@ -84,6 +84,10 @@ impl Register {
 }
 
 impl Running for Register {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict())
     }

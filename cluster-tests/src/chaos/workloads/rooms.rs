@@ -145,6 +145,10 @@ impl Rooms {
 }
 
 impl Running for Rooms {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict())
     }

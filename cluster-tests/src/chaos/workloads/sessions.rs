@@ -135,6 +135,10 @@ impl Sessions {
 }
 
 impl Running for Sessions {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

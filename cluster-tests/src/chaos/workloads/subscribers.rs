@@ -129,6 +129,10 @@ impl Subscribers {
 }
 
 impl Running for Subscribers {
+    fn stop(&self) {
+        self.writers.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict())
     }

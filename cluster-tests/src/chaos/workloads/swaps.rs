@@ -91,6 +91,10 @@ impl Swaps {
 }
 
 impl Running for Swaps {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, _: &'a Cluster, _: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict())
     }

@@ -72,6 +72,10 @@ impl Tail {
 }
 
 impl Running for Tail {
+    fn stop(&self) {
+        self.crowd.stop();
+    }
+
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {
         Box::pin(self.verdict(cluster, root))
     }

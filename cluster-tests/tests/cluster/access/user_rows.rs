@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_tests::User;
+use cluster_tests::{User, size};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -18,6 +18,7 @@ use crate::support::own::Own;
 const SECRET: &str = "top-secret";
 /// Each round runs all templates once, in a random order.
 const ROUNDS_MAX: usize = 8;
+const ROUNDS_IN_GATE: usize = 2;
 /// No further round begins after this time.
 const LENGTH: Duration = Duration::from_secs(10);
 /// Several times per round, the attacker starts again with the keys up to this one.
@@ -275,7 +276,8 @@ async fn random_statements_never_show_or_change_the_rows_of_other_users() {
     );
     let (started, mut templates) = (Instant::now(), TEMPLATES.to_vec());
     let (mut count, mut succeeded) = (0, 0);
-    for _ in (0..ROUNDS_MAX).take_while(|_| started.elapsed() < LENGTH) {
+    let rounds = size::by_tier(ROUNDS_IN_GATE, ROUNDS_MAX);
+    for _ in (0..rounds).take_while(|_| started.elapsed() < LENGTH) {
         templates.shuffle(&mut generator.rng);
         for some in templates.chunks(TEMPLATES.len().div_ceil(3)) {
             assert!(twins.compare(&refill).await);

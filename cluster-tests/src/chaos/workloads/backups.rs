@@ -1,6 +1,6 @@
-//! W11: the cluster is backed up every few seconds while clients change rows. At the end, one
-//! backup is restored into a new cluster. That cluster must have the changes up to the log index of
-//! the backup, each with its message, and no later ones.
+//! W11: the cluster is backed up every few seconds while clients change rows. At the end, the
+//! oldest and the newest backup are restored into new clusters. Each must have the changes up to
+//! the log index of its backup, each with its message, and no later ones.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -111,14 +111,16 @@ impl Backups {
         }
     }
 
-    /// Restores the oldest backup that was kept, and checks the new cluster.
+    /// Restores the oldest backup that was kept and the newest, and checks the new clusters.
     async fn verdict(mut self) -> Verdict {
         // Stop the backups first, so that clients still change rows during the last one.
         self.maker.end().await;
         self.editors.end().await;
         let (mut wrong, made) = (self.wrong.take(), self.made.take());
-        if let Some(backup) = made.get(made.len().saturating_sub(KEPT)) {
-            wrong.extend(self.restored(backup).await);
+        let ops: Vec<Vec<Op>> = self.ops.iter().map(Notes::take).collect();
+        let mut kept = made.iter().skip(made.len().saturating_sub(KEPT));
+        for backup in [kept.next(), kept.next_back()].into_iter().flatten() {
+            wrong.extend(self.restored(backup, &ops).await);
         }
         Verdict {
             checked: vec![("backups", made.len() as u64)],
@@ -127,7 +129,7 @@ impl Backups {
     }
 
     /// Restores a backup into a new cluster with one node, and returns the violations there.
-    async fn restored(&self, backup: &Backup) -> Vec<String> {
+    async fn restored(&self, backup: &Backup, ops: &[Vec<Op>]) -> Vec<String> {
         let Backup { id, index } = backup;
         let mut cluster = Cluster::describe(1, &[]);
         if let Some(bucket) = &self.bucket {
@@ -150,7 +152,7 @@ impl Backups {
             filter: Filter::All,
             span: Span::ALWAYS,
         });
-        let ops = self.ops.iter().flat_map(|ops| until(*index, ops.take()));
+        let ops = ops.iter().flat_map(|ops| until(*index, ops.clone()));
         let mut facts = Facts {
             ops: ops.collect(),
             routes: routes.to_vec(),
@@ -200,18 +202,18 @@ struct Maker {
 
 impl Maker {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        let mut has_one = false;
         while tokio::time::timeout(BREAK, stopped.changed())
             .await
             .is_err()
         {
             // The command may fail during a fault, so an error is ignored here.
-            has_one |= self.make().await.is_ok();
+            let _ = self.make().await;
         }
+        // The last backup follows all faults, so it must succeed.
         let deadline = Instant::now() + BACK_MAX;
-        while !has_one {
+        loop {
             match self.make().await {
-                Ok(()) => has_one = true,
+                Ok(()) => return,
                 Err(_) if Instant::now() < deadline => pause().await,
                 Err(said) => {
                     let wrong = format!("backups: none was complete without faults: {said}");

@@ -121,6 +121,7 @@ impl Churn {
 impl Running for Churn {
     fn stop(&self) {
         self.editors.stop();
+        self.churner.stop();
     }
 
     fn finish<'a>(self: Box<Self>, cluster: &'a Cluster, root: &'a User) -> Task<'a, Verdict> {

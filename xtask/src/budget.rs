@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::hint::black_box;
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -24,6 +25,8 @@ const GROWN: usize = 10;
 const LISTED_MIN_UNITS: f64 = 2.0;
 /// Number of pieces in a unit of work.
 const PIECES: u32 = 10;
+/// Time between two pieces. They take less than a hundredth of one core.
+const PAUSE: Duration = Duration::from_secs(8);
 
 /// Values by name, in the order of their lines.
 type Rows = Vec<(String, f64)>;
@@ -77,24 +80,32 @@ fn cpu_times(text: &str) -> Rows {
     lines.chunks_exact(3).filter_map(test).collect()
 }
 
-/// Returns how long a unit of work takes while all cores do the same, as they do during the tests.
-pub fn time_unit() -> Result<Duration> {
-    // The standard library is already compiled, so the settings of this build hardly matter.
-    let text = "Größe und Übermaß der Tests, ".repeat(60_000);
-    let piece = || {
-        let started = Instant::now();
-        black_box(black_box(&text).to_uppercase().to_lowercase());
-        started.elapsed()
-    };
-    let cores = thread::available_parallelism()?.get();
-    let mut pieces: Vec<Duration> = thread::scope(|scope| {
-        let run = |_| scope.spawn(|| (0..PIECES).map(|_| piece()).collect::<Vec<_>>());
-        let threads: Vec<_> = (0..cores).map(run).collect();
-        let times = threads.into_iter().map(thread::ScopedJoinHandle::join);
-        times.flatten().flatten().collect()
+/// Runs tests, and returns their result with the mean CPU time of a unit of work beside them. The
+/// speed of a shared machine changes within minutes, so the pieces are spread over the whole run.
+pub fn with_unit<T>(tests: impl FnOnce() -> T) -> (T, Duration) {
+    let (running, ended) = mpsc::sync_channel::<()>(0);
+    let sampler = thread::spawn(move || {
+        // The standard library is already compiled, so the settings of this build hardly matter.
+        let text = "Größe und Übermaß der Tests, ".repeat(60_000);
+        let (mut pieces, mut elapsed) = (0, Duration::ZERO);
+        while pieces == 0 || ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            let started = Instant::now();
+            black_box(black_box(&text).to_uppercase().to_lowercase());
+            elapsed += started.elapsed();
+            pieces += 1;
+        }
+        thread_cpu_time().unwrap_or(elapsed) * PIECES / pieces
     });
-    pieces.sort();
-    Ok(pieces[pieces.len() / 2] * PIECES)
+    let result = tests();
+    drop(running);
+    (result, sampler.join().expect("the work cannot fail"))
+}
+
+/// Returns the CPU time of this thread, which only Linux reports in a file.
+fn thread_cpu_time() -> Option<Duration> {
+    let counters = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    let nanoseconds = counters.split(' ').next()?.parse().ok()?;
+    Some(Duration::from_nanos(nanoseconds)).filter(|time| !time.is_zero())
 }
 
 /// Returns the group of a test: its folder for a cluster test, and otherwise its package.

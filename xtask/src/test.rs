@@ -174,10 +174,8 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     if !is_whole || options.resumes {
         return steps.run("tests", || nextest(workspace, options, &variables));
     }
-    let before = budget::time_unit()?;
-    let result = steps.run("tests", || nextest(workspace, options, &variables));
-    // Other programs can only make the work slower.
-    let unit = before.min(budget::time_unit()?);
+    let tests = || steps.run("tests", || nextest(workspace, options, &variables));
+    let (result, unit) = budget::with_unit(tests);
     steps.tier = Some((options.tier.name(), TestTimes::read(&times, unit)?));
     result
 }

@@ -1,5 +1,6 @@
 //! Clients that write rows during a test and record what must exist at its end.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,8 @@ const PROGRESS_MAX: Duration = Duration::from_secs(90);
 const FAILURES_SHOWN: usize = 10;
 /// Pause of a client that reached no node.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Pause before each write of a client that rests.
+const REST: Duration = Duration::from_millis(50);
 /// Average number of writes after which a client switches to another node. If clients switched only
 /// after failures, all would end up on one node. If that node were then disconnected, the cluster
 /// would seem to be down.
@@ -89,14 +92,21 @@ pub struct Load {
     stop: watch::Sender<bool>,
     acked: watch::Receiver<u64>,
     writers: JoinSet<()>,
+    /// True if the writers pause while nobody waits for them, and while they do.
+    rests: bool,
+    is_resting: Arc<AtomicBool>,
 }
 
 impl Load {
     /// Starts `count` clients. Each uses one node at a time. It switches to another one after a
-    /// failure, and sometimes at random.
+    /// failure, and sometimes at random. In the gate, they write slowly outside of
+    /// [`Load::progress`], because they would fill the processors while a test waits for a timer.
     pub fn start(client: &Client, table: &Table, count: u32) -> Load {
         let writers = (0..count).map(|writer| (client.pinned_to(writer as usize), true));
-        Load::run(writers.collect(), Some(client), table, Duration::ZERO, None)
+        let mut load = Load::run(writers.collect(), Some(client), table, Duration::ZERO, None);
+        load.rests = crate::size::by_tier(true, false);
+        load.is_resting.store(load.rests, Ordering::Relaxed);
+        load
     }
 
     /// Starts clients like [`Load::start`] and records their requests in the history. The first
@@ -144,7 +154,7 @@ impl Load {
         let notes = Arc::new(Mutex::new(Notes::default()));
         let (stop, stopped) = watch::channel(false);
         let (acks, acked) = watch::channel(0);
-        let acks = Arc::new(acks);
+        let (acks, is_resting) = (Arc::new(acks), Arc::default());
         let mut writers = JoinSet::new();
         let (began, count) = (Instant::now(), clients.len());
         for (writer, (client, moves)) in (0..).zip(clients) {
@@ -163,6 +173,7 @@ impl Load {
                 random: StdRng::seed_from_u64(u64::from(writer)),
                 notes: Arc::clone(&notes),
                 acks: Arc::clone(&acks),
+                is_resting: Arc::clone(&is_resting),
             };
             writers.spawn(writer.run(due, stopped.clone()));
         }
@@ -171,6 +182,8 @@ impl Load {
             stop,
             acked,
             writers,
+            rests: false,
+            is_resting,
         }
     }
 
@@ -187,8 +200,10 @@ impl Load {
     /// Waits until `more` further writes have been acknowledged.
     pub async fn progress(&mut self, more: u64) {
         let goal = self.acked() + more;
+        self.is_resting.store(false, Ordering::Relaxed);
         let reached = self.acked.wait_for(|acked| *acked >= goal);
         let reached = tokio::time::timeout(PROGRESS_MAX, reached).await;
+        self.is_resting.store(self.rests, Ordering::Relaxed);
         if reached.is_ok_and(|reached| reached.is_ok()) {
             return;
         }
@@ -295,6 +310,7 @@ struct Writer {
     random: StdRng,
     notes: Arc<Mutex<Notes>>,
     acks: Arc<watch::Sender<u64>>,
+    is_resting: Arc<AtomicBool>,
 }
 
 impl Writer {
@@ -338,6 +354,10 @@ impl Writer {
 
     /// Waits until the next write is due, and returns that time.
     async fn turn(&self, due: &mut Instant) -> Instant {
+        if self.is_resting.load(Ordering::Relaxed) {
+            // sleep: determines the rate of writes
+            tokio::time::sleep(REST).await;
+        }
         if self.every.is_zero() {
             return Instant::now();
         }

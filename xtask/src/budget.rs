@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::hint::black_box;
 use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
@@ -23,10 +23,12 @@ const HEADING: &str = "\
 const GROWN: usize = 10;
 /// The file leaves out tests below this many units. They count as having taken none.
 const LISTED_MIN_UNITS: f64 = 2.0;
-/// Number of pieces in a unit of work.
-const PIECES: u32 = 10;
-/// Time between two pieces. They take less than a hundredth of one core.
-const PAUSE: Duration = Duration::from_secs(8);
+/// The program whose compilation is a unit of work.
+const SOURCE: &str = "pub fn count(words: Vec<String>) -> usize { \
+    let mut counts = std::collections::BTreeMap::new(); \
+    for word in words { *counts.entry(word).or_insert(0) += 1; } counts.len() }";
+/// Time between two units. They take about a hundredth of one core.
+const PAUSE: Duration = Duration::from_secs(30);
 
 /// Values by name, in the order of their lines.
 type Rows = Vec<(String, f64)>;
@@ -80,32 +82,36 @@ fn cpu_times(text: &str) -> Rows {
     lines.chunks_exact(3).filter_map(test).collect()
 }
 
-/// Runs tests, and returns their result with the mean CPU time of a unit of work beside them. The
-/// speed of a shared machine changes within minutes, so the pieces are spread over the whole run.
-pub fn with_unit<T>(tests: impl FnOnce() -> T) -> (T, Duration) {
+/// Returns the CPU time of a unit of work. Like the tests, the compiler is a large program that
+/// waits for memory. A small loop gained twice as much from a faster processor as the tests did.
+pub fn time_unit() -> Result<Duration> {
+    let script = "echo \"$0\" | rustc - --crate-type=lib -Copt-level=1 -Ccodegen-units=1 \
+                  --emit=asm -o - >/dev/null && echo unit && times";
+    let mut compile = Command::new("bash");
+    compile.args(["-c", script, SOURCE]).env("LC_ALL", "C");
+    let output = compile.output().context("cannot start bash")?;
+    let times = cpu_times(&String::from_utf8_lossy(&output.stdout));
+    let error = || format!("rustc: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(Duration::from_secs_f64(
+        times.first().with_context(error)?.1,
+    ))
+}
+
+/// Runs tests, and returns their result with the mean time of a unit of work beside them. The speed
+/// of a shared machine changes within minutes, so the units are spread over the whole run.
+pub fn with_unit<T>(tests: impl FnOnce() -> T) -> (T, Result<Duration>) {
     let (running, ended) = mpsc::sync_channel::<()>(0);
     let sampler = thread::spawn(move || {
-        // The standard library is already compiled, so the settings of this build hardly matter.
-        let text = "Größe und Übermaß der Tests, ".repeat(60_000);
-        let (mut pieces, mut elapsed) = (0, Duration::ZERO);
-        while pieces == 0 || ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
-            let started = Instant::now();
-            black_box(black_box(&text).to_uppercase().to_lowercase());
-            elapsed += started.elapsed();
-            pieces += 1;
+        let (mut units, mut sum) = (0, Duration::ZERO);
+        while units == 0 || ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            sum += time_unit()?;
+            units += 1;
         }
-        thread_cpu_time().unwrap_or(elapsed) * PIECES / pieces
+        Ok(sum / units)
     });
     let result = tests();
     drop(running);
-    (result, sampler.join().expect("the work cannot fail"))
-}
-
-/// Returns the CPU time of this thread, which only Linux reports in a file.
-fn thread_cpu_time() -> Option<Duration> {
-    let counters = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    let nanoseconds = counters.split(' ').next()?.parse().ok()?;
-    Some(Duration::from_nanos(nanoseconds)).filter(|time| !time.is_zero())
+    (result, sampler.join().expect("the thread does not panic"))
 }
 
 /// Returns the group of a test: its folder for a cluster test, and otherwise its package.
@@ -223,8 +229,6 @@ fn find(rows: &Rows, name: &str) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
     use super::*;
 
     const RUN: &str = "sql plan::a\n0m0.001s 0m0.000s\n0m5.000s 0m1.000s\n\

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 use std::{env, fs, io, thread};
 
 use anyhow::{Result, ensure};
@@ -36,6 +37,10 @@ const DUET_TEST_TIMES: &str = "DUET_TEST_TIMES";
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Slots for each core. `.config/nextest.toml` says how many of them a test takes.
 const SLOTS_PER_CORE: usize = 4;
+/// The same on a machine on which a unit of work takes less than [`FAST_UNIT`]. Timers are no
+/// faster there, so each test needs a smaller share of a core.
+const SLOTS_PER_FAST_CORE: usize = 6;
+const FAST_UNIT: Duration = Duration::from_millis(280);
 /// Arguments of `cargo test` for the examples in doc comments, which only the Rust SDK has. The
 /// last two packages give its dependencies the features that they have in the build of all tests.
 const DOC_TESTS: [&str; 6] = [
@@ -46,6 +51,8 @@ const DOC_TESTS: [&str; 6] = [
     "--package=cluster-tests",
     "--package=node",
 ];
+/// The tests of the gate if it has the lab. One run of chaos is enough there.
+const WITH_LAB: &str = "not test(/^faults::chaos::without_the_lab/)";
 /// Number of tests in the list of the slowest.
 const SLOWEST: usize = 10;
 
@@ -176,7 +183,7 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     }
     let tests = || steps.run("tests", || nextest(workspace, options, &variables));
     let (result, unit) = budget::with_unit(tests);
-    steps.tier = Some((options.tier.name(), TestTimes::read(&times, unit)?));
+    steps.tier = Some((options.tier.name(), TestTimes::read(&times, unit?)?));
     result
 }
 
@@ -206,6 +213,7 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
 fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> Result<()> {
     let (profile, filterset) = match options.tier {
         Tier::Fast => ("gate", "not package(cluster-tests)"),
+        Tier::Gate if setup::has_lab() && options.filter.is_empty() => ("gate", WITH_LAB),
         Tier::Gate if setup::has_lab() => ("gate", "all()"),
         Tier::Gate => {
             println!("xtask: skipping the tests of the lab, which need root and loop devices");
@@ -240,7 +248,11 @@ fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> R
         &format!("target.'cfg(unix)'.runner=[{runner:?}]"),
     ]);
     if env::var_os(THREADS).is_none() {
-        let slots = thread::available_parallelism()?.get() * SLOTS_PER_CORE;
+        let per_core = match budget::time_unit()?.min(budget::time_unit()?) < FAST_UNIT {
+            true => SLOTS_PER_FAST_CORE,
+            false => SLOTS_PER_CORE,
+        };
+        let slots = thread::available_parallelism()?.get() * per_core;
         tests.env(THREADS, slots.to_string());
     }
     // nextest joins several filtersets with "or", so `all()` would override that of a user.

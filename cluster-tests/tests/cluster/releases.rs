@@ -27,7 +27,17 @@ fn releases_with(file: &str) -> Vec<Release> {
 }
 
 async fn assert_same_answers(form: Form) {
-    for release in releases_with(form.answers()) {
+    let mut releases = releases_with(form.answers());
+    // Each release adds steps to those of the one before it.
+    releases.sort_by_cached_key(|release| release.text("write.txt").len());
+    let latest = releases.len() - 1;
+    let only_in_full_tier = match form {
+        Form::Stopped | Form::Backup => 0..0,
+        Form::Crashed => 1..latest,
+        Form::ArchivedLog => 0..latest,
+    };
+    releases.drain(cluster_tests::size::by_tier(only_in_full_tier, 0..0));
+    for release in releases {
         let (then, (now, cluster)) = (release.text(form.answers()), release.answers(form).await);
         cluster_tests::sound::assert_sound(&cluster).await;
         for (then, now) in then.split("\n\n").zip(now.split("\n\n")) {

@@ -196,6 +196,10 @@ pub const LEARNER_STALL_MAX_MS: u64 = 600_000;
 pub const MIGRATION_REQUEST_MAX_MS: u64 = 600_000;
 /// Maximum number of attempts of a request after temporary errors. Beyond: `duet migrate` fails.
 pub const MIGRATION_ATTEMPTS_MAX: u32 = 60;
+/// Maximum number of those attempts that end with `WRITE_CONFLICT`. Beyond: the same.
+pub const MIGRATION_CONFLICTS_MAX: u32 = 3;
+/// Maximum number of ignored files that `duet migrate` names. Beyond: it counts the rest.
+pub const MIGRATION_IGNORED_NAMES_MAX: usize = 10;
 /// Time for which the run that applies a file may show no sign of life. Beyond: other runs report
 /// the file as interrupted.
 pub const MIGRATION_SILENCE_MAX_MS: u64 = 10_000;

@@ -407,7 +407,7 @@ impl BatcherTask {
         let (term, mut bytes) = (first.envelope.term, first.bytes);
         let mut packed = vec![first];
         let mut left = None;
-        while packed.len() < ENTRY_ENVELOPES_MAX {
+        while packed.len() < ENTRY_ENVELOPES_MAX && !packed.last().is_some_and(ends_entry) {
             let Ok(queued) = self.queue.try_recv() else {
                 break;
             };
@@ -508,6 +508,13 @@ impl BatcherTask {
             leader: leadership.leader,
         })
     }
+}
+
+/// Returns true if no other write may follow an envelope in its entry. The record of a table's last
+/// write has only the log index, and a session that expects it must recognise its own write there.
+fn ends_entry(QueuedEnvelope { envelope, .. }: &QueuedEnvelope) -> bool {
+    let mut expected = envelope.expectations.iter();
+    envelope.staged.is_some() || expected.any(|of| storage::keys::meta::is_last_write(&of.key))
 }
 
 fn take(callers: &Mutex<Vec<Caller>>) -> Vec<Caller> {

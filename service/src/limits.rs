@@ -70,6 +70,7 @@ pub const SAVEPOINTS_MAX: usize = 1_000;
 /// for further locked rows, and fail when they commit if they conflict.
 pub const ROW_LOCKS_MAX: usize = 100_000;
 /// Longest time for which writers wait for one transaction that has locked or changed their rows.
+/// For that of a `dba`, only the time between its requests counts.
 /// Beyond: they go on, and the first of them to commit wins.
 pub const WRITER_WAIT_MAX_MS: u64 = 3_000;
 /// Longest time for which a `dba` waits for locks of the role `user`. Beyond: their transactions
@@ -288,6 +289,19 @@ pub const LARGE_REMOVAL_SPACE_FACTOR: u64 = 4;
 /// Maximum number of times that the leader plans a statement again after apply has rejected it.
 /// Beyond: 409 `WRITE_CONFLICT`.
 pub const REPLAN_MAX: u32 = 64;
+/// Number of conflicts on rows after which a write locks them before it is planned again.
+pub const ROW_CONFLICTS_MAX: u32 = 8;
+/// The same for a write of more than [`FEW_ROWS_MAX`] rows, which also locks their prefix.
+pub const MANY_ROWS_CONFLICTS_MAX: u32 = 2;
+/// Maximum number of existing rows in a write that is likely to win by being planned again.
+pub const FEW_ROWS_MAX: usize = 16;
+/// Number of slow attempts after which a migration gives up, because each of them holds up other
+/// writers. Beyond: SQLSTATE 40001.
+pub const MIGRATION_CONFLICTS_MAX: u32 = 3;
+/// Duration from which an attempt counts as slow. Any write locks its rows after one such conflict.
+pub const SLOW_ATTEMPT_MS: u64 = 1_000;
+/// Maximum length of the field `script` of a request. Beyond: 400 `INVALID_INPUT`.
+pub const SCRIPT_MAX_BYTES: usize = 1_024;
 /// Longest time for which writers of a contended row wait for one other writer. Beyond: they
 /// continue without a turn, and the first commit wins.
 pub const CONTENDED_TURN_MAX_MS: u64 = 1_000;

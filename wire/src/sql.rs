@@ -38,11 +38,16 @@ pub struct SqlRequest {
     /// If `statements` ends with an ACK: messages of its group to lease in the same commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<NextMessages>,
-    /// The `copies` of earlier results, in order. DROP is refused if they show that only the
-    /// caller's part of a table or column was copied.
+    /// The `copies` of earlier results, in order. DROP is refused if it would lose a value that
+    /// they have missed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     pub copies: Vec<types::copies::Copied>,
+    /// A name of at most 1,024 bytes that all requests of one migration share. DROP then also
+    /// checks their EXECUTE AS EVERY USER that have failed, or whose results were lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub script: Option<Param>,
     // Without `next`, the following fields are ignored, whatever their types are.
     /// With `next`: a unique text of at most 255 bytes, by which a later consume can abandon these
     /// messages.

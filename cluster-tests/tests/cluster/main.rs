@@ -13,6 +13,7 @@ mod faults;
 mod limits;
 mod membership;
 mod messages;
+mod migrations;
 mod operations;
 mod postgres;
 mod releases;

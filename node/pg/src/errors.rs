@@ -53,9 +53,11 @@ pub fn aborted() -> PgWireError {
 }
 
 /// Returns the error for a prepared statement whose result has other columns than described.
-/// Drivers know this text, and prepare the statement again.
+/// Drivers know this text or PostgreSQL's routine, and prepare the statement again.
 pub fn changed_result() -> PgWireError {
-    with_state("ERROR", "0A000", "cached plan must not change result type")
+    let mut info = info("ERROR", "0A000", "cached plan must not change result type");
+    info.routine = Some("RevalidateCachedQuery".to_owned());
+    PgWireError::UserError(info)
 }
 
 /// Same as [`changed_result`], but for a write that is committed and must not be repeated.

@@ -665,8 +665,16 @@ impl Session {
             params,
             ..BoundStatement::default()
         };
-        if sent.parsed.iter().any(sql::Statement::may_define) {
+        let migrates =
+            |of: &sql::Statement| of.may_define() || matches!(of, sql::Statement::EveryUser(_));
+        if sent.parsed.iter().any(migrates) {
             statement.copies.clone_from(&state.copies);
+            let new = || ulid::Ulid::generate().to_string();
+            statement.script = Some(state.script.get_or_insert_with(new).clone());
+        } else if may_commit {
+            // The session's own writes must not count as those of another client.
+            let covering = state.copies.iter().filter(|of| of.covers > Some(0));
+            statement.copies.extend(covering.cloned());
         }
         if statement
             .params

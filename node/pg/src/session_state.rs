@@ -65,6 +65,8 @@ pub struct SessionState {
     pub numbers: Vec<TakenNumber>,
     /// What the client's committed statements have copied out of USER tables.
     pub copies: Vec<Copied>,
+    /// The name by which a DROP finds the client's jobs. `None` until a statement needs it.
+    pub script: Option<String>,
     /// The last log index that the client has seen. Later statements see at least this state.
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
@@ -183,6 +185,7 @@ impl SessionState {
             tables: ClientTables::default(),
             numbers: Vec::new(),
             copies: Vec::new(),
+            script: None,
             seen,
             continues_statement: false,
             was_told_jsonb: false,
@@ -658,7 +661,7 @@ impl SessionState {
                 self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
-                self.copies.clear();
+                (self.copies, self.script) = (Vec::new(), None);
                 self.named.remove(None);
                 return Ok(Outcome::Deallocated(None, tag));
             }

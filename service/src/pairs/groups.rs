@@ -52,7 +52,7 @@ groups! {
         Namespaces: CreateNamespace, DropNamespace;
         Tables: CreateTable, CreateTableAs, DropTables;
         Columns: AlterTable, Comment, Do;
-        Indexes: CreateIndex, RenameIndex, Reindex, DropIndex;
+        Indexes: CreateIndex, RenameIndex, Reindex, DropIndex, CancelTask;
         Views: CreateView, DropViews;
         Sequences: CreateSequence, AlterSequence, DropSequence;
         Positions: LeaderSelect;

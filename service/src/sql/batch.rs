@@ -1,5 +1,6 @@
 //! Runs the statements of one request in order.
 
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use sql::Statement;
@@ -13,8 +14,8 @@ use super::context::{RequestContext, StatementResult};
 use super::locks::sessions::session_ended_by_dba;
 use super::open::entered::{Entered, InTransaction};
 use super::write::Committer;
-use super::{advisory, direct, json_arrays};
-use crate::call::{Body, CallFailure, Reply, json_bytes};
+use super::{advisory, direct, json_arrays, timeouts};
+use crate::call::{Body, Call, CallFailure, Reply, json_bytes};
 use crate::consensus::no_leader;
 use crate::delivery::OnUndelivered;
 use crate::handler::HandlerResult;
@@ -40,6 +41,9 @@ pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<SqlResponse> {
         return Err(session_ended_by_dba().into());
     }
     let typed;
+    let original = cx.call;
+    let calls = cx.statements.iter().filter(|_| cx.state.sets_timeouts);
+    let calls: Vec<OnceLock<Call>> = calls.map(|_| OnceLock::new()).collect();
     let mut batch = StatementBatch {
         results: Vec::with_capacity(cx.statements.len()),
         cx,
@@ -62,9 +66,16 @@ pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<SqlResponse> {
     }
     let mut next = batch.counted(0, batch.results.len());
     while next < batch.cx.statements.len() {
+        if let Some(call) = calls.get(next) {
+            batch.cx.call = call.get_or_init(|| timeouts::call_at(&batch.cx, original, next));
+        }
         next = match batch.step_unless_cancelled(next).await {
             Ok(after) => batch.counted(next, after),
-            Err((at, failure)) => return Err(batch.failed(at, failure)),
+            Err((at, failure)) if calls.is_empty() => return Err(batch.failed(at, failure)),
+            Err((at, failure)) => {
+                let failure = timeouts::explained(failure, batch.cx.call, original);
+                return Err(batch.failed(at, failure));
+            }
         };
     }
     Ok(batch.reply(began).await)
@@ -97,7 +108,8 @@ impl<'a> StatementBatch<'a> {
     }
 
     fn add(&mut self, results: impl IntoIterator<Item = StatementResult>) {
-        for result in results {
+        for mut result in results {
+            sql::cover_until(&mut result.set.copies, result.index);
             self.cx.index = self.cx.index.max(result.index);
             if self.cx.statements.len() > 1 || self.next.is_some() {
                 self.cx.room = self.cx.room.saturating_sub(json_bytes(&result.set));

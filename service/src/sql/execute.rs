@@ -19,7 +19,7 @@ use super::parser::Texts;
 use super::planning::RequestState;
 use super::trees::Trees;
 use super::values::params;
-use super::{BoundStatement, SqlService, batch};
+use super::{BoundStatement, SqlService, batch, timeouts};
 use crate::call::{Call, CallFailure};
 use crate::files;
 use crate::handler::{
@@ -65,6 +65,7 @@ impl Handler for Sql {
             applicant: Some(applicant),
             uploads: service.uploads(context.call)?.map(Arc::new),
             copies: request.copies.clone(),
+            script: request.script.clone(),
             ..RequestState::default()
         };
         state.sequences.remember(&context.call.session.numbers);
@@ -244,7 +245,13 @@ impl SqlService {
             ));
         }
         for (at, statement) in (0..).zip(statements.iter()) {
-            if let Some(message) = only_of_sessions(statement) {
+            // A timeout ends with its request, so it must not be all that a client sends.
+            let is_followed =
+                call.session.transaction.is_none() && at + 1 < statements.len() as u32;
+            if is_followed && timeouts::is_setting(statement) {
+                timeouts::check(statement).map_err(|error| error.at_statement(at))?;
+                state.sets_timeouts = true;
+            } else if let Some(message) = only_of_sessions(statement) {
                 return Err(SqlState::Unsupported
                     .invalid(message)
                     .at_statement(at)

@@ -25,7 +25,7 @@ use types::{ErrorCode, Result, SqlState};
 
 use self::takeover::Owner;
 pub use self::takeover::ended_by_dba;
-pub use self::writers::{InFlight, Written, writer_deadline};
+pub use self::writers::{InFlight, Written, table_with_prefix, writer_deadline};
 use crate::call::Call;
 use crate::consensus::too_late;
 use crate::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
@@ -126,7 +126,8 @@ struct Holder {
     count: usize,
     /// Holders are numbered in the order in which they took their locks.
     number: u64,
-    /// The time after which writers ignore this holder. `None` until one of them waits.
+    /// The time of [`Owner::clock`] after which writers ignore this holder. `None` until one of
+    /// them waits.
     ignored_from: Option<Instant>,
 }
 
@@ -497,6 +498,13 @@ impl OwnedLocks {
     /// Returns true if the owner has a lock.
     pub fn has_any(&self) -> bool {
         self.locks.has_any(&self.owner)
+    }
+
+    /// Notes that the request which has [entered](Locks::enter) the owner has ended.
+    pub fn become_idle(&self) {
+        if let Some(owner) = self.locks.table.lock().owners.get_mut(&self.owner) {
+            owner.become_idle();
+        }
     }
 
     /// Returns a mark after all locks that were taken so far.

@@ -42,6 +42,7 @@ mod stored_answers;
 mod streamed;
 mod temporary;
 mod threads;
+mod timeouts;
 mod trees;
 mod values;
 mod write;

@@ -48,6 +48,10 @@ pub struct RequestState {
     pub applicant: Option<Arc<Applicant>>,
     /// What the client's statements have copied, as far as they are committed.
     pub copies: Vec<Copied>,
+    /// See [`Session::script`].
+    pub script: Option<String>,
+    /// True if the request contains a statement of `timeouts.rs`.
+    pub sets_timeouts: bool,
     /// Set if the request is a step of a background job.
     pub step: Option<OwnersStep>,
     /// Set while `system.activity` lists the request.
@@ -150,6 +154,7 @@ impl Planning {
                 false => Rounds::Possible,
             },
             copies: request.copies.clone(),
+            script: request.script.clone(),
             step: request.step,
             counts: request.counts.clone(),
             uploads: request.uploads.clone(),
@@ -185,6 +190,7 @@ pub struct StatementSession {
     /// See [`RequestState::counts`].
     pub counts: Option<Arc<RequestCounts>>,
     step: Option<OwnersStep>,
+    script: Option<String>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     planner: Arc<Planner>,
@@ -219,6 +225,10 @@ impl StatementSession {
     ) -> sql::Result<Plan> {
         let state = counted(self.relay.over(state), &self.metrics, self.counts.as_ref());
         let (planner, mut session) = (&self.planner, self.for_planner(&*state)?);
+        // Only those of `timeouts.rs` get here.
+        if let Statement::Session(_) = statement {
+            return Ok(Plan::nothing(sql::Answer::done(statement.kind())));
+        }
         if !statement.is_read() {
             let inner = match statement {
                 Statement::ExecuteAs(execute) => &execute.statement,
@@ -245,6 +255,12 @@ impl StatementSession {
         }
         let answer = planner.read(state, statement, &session, params).await?;
         Ok(Plan::nothing(answer))
+    }
+
+    /// Returns the prefix that the user may lock for a row, see [`Planner::prefix_to_lock`].
+    pub fn prefix_to_lock(&self, state: &dyn Read, key: &[u8]) -> sql::Result<Option<Vec<u8>>> {
+        let session = self.for_planner(state)?;
+        self.planner.prefix_to_lock(state, &session, key)
     }
 
     /// Checks SHOW CANCELLED, see [`Planner::cancel_poll`].
@@ -403,6 +419,7 @@ impl StatementSession {
             rounds: None,
             step: self.step,
             copies: &self.copies,
+            script: self.script.as_deref(),
             types: None,
             temporary: self.temporary.as_ref(),
         };

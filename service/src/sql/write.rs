@@ -3,6 +3,7 @@
 mod background;
 pub(super) mod changes;
 pub(super) mod contention;
+mod escalation;
 mod idempotency;
 mod large;
 mod prediction;
@@ -29,13 +30,14 @@ use wire::results::{MessageRange, Receipt, ResultSet};
 
 use self::changes::UnitChanges;
 use self::contention::Turn;
+use self::escalation::Escalation;
 use self::large::Need;
 use self::prediction::{Conditions, Prediction};
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
-use super::{SqlService, steps};
+use super::{SqlService, steps, timeouts};
 use crate::call::{CallFailure, json_bytes, key_reused};
 use crate::consensus::View;
 use crate::limits::REPLAN_MAX;
@@ -107,6 +109,8 @@ pub(super) struct Planned {
     pub locked: Vec<RowLock>,
     /// The storage ids of the tables to which nobody else may write before the commit.
     whole_tables: Vec<TableId>,
+    /// See [`sql::Plan::turns`].
+    turns: Vec<(Vec<u8>, bool)>,
     /// The expectations and commands that come first, and are on disk.
     spill: Option<Spill>,
     /// Set if a large statement must be planned again, and in which way.
@@ -137,6 +141,7 @@ impl Planned {
     fn written(&self) -> Written {
         let mut written = Written::of(&self.expectations, &self.commands, &self.locked);
         written.whole_tables.clone_from(&self.whole_tables);
+        written.turns.clone_from(&self.turns);
         written
     }
 
@@ -186,6 +191,7 @@ pub(super) struct Committer<'c, 'a> {
     write_locks: Option<(OwnedLocks, Instant)>,
     /// Number of the unit's plans that apply has rejected.
     conflicts: u32,
+    escalation: Escalation,
     /// True after [`Need::Job`].
     wants_job: bool,
 }
@@ -198,6 +204,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             claimed: None,
             write_locks: None,
             conflicts: 0,
+            escalation: Escalation::default(),
             wants_job: false,
         }
     }
@@ -223,7 +230,8 @@ impl<'c, 'a> Committer<'c, 'a> {
     /// Commits a unit. The receipt is in its last result. An error names its statement.
     ///
     /// If another write changes what the plan relies on, the unit is planned again. Writers that
-    /// conflicted on the same key take turns, and new writers of this key queue up behind them.
+    /// conflicted on the same key take turns, and new writers of this key queue up behind them. If
+    /// that does not help, the unit takes locks.
     pub(super) async fn commit(
         &mut self,
         unit: &Unit<'_>,
@@ -237,6 +245,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         // After a wrong prediction, a writer keeps its turn until it commits, so it cannot starve.
         let mut may_predict = !unit.serializable;
         loop {
+            let began = Instant::now();
             let key = match self.attempt(unit, &mut turn).await? {
                 Attempt::Done(results) => {
                     self.write_locks = None;
@@ -246,12 +255,16 @@ impl<'c, 'a> Committer<'c, 'a> {
                 Attempt::Contended { key } => key,
                 Attempt::Conflict { key } => {
                     self.conflicts += 1;
+                    if self.conflicts > REPLAN_MAX {
+                        return Err((unit.last(), conflict().into()));
+                    }
+                    let has_locks = Box::pin(self.escalate(unit, (&key, began), &mut turn)).await;
+                    if has_locks.map_err(|error| (unit.last(), error.into()))? {
+                        continue;
+                    }
                     key
                 }
             };
-            if self.conflicts > REPLAN_MAX {
-                return Err((unit.last(), conflict().into()));
-            }
             if turn.is_none() {
                 let next = service
                     .contention
@@ -302,7 +315,9 @@ impl<'c, 'a> Committer<'c, 'a> {
                 .map_err(|e| at_end(e.into()));
         }
         // This request, or a similar one, may have started a job that is still running.
-        let mut waited = self.wait_for_job(unit, (&view, &planned), last, turn).await;
+        let mut waited = self
+            .wait_for_job(unit, (&view, &mut planned), last, turn)
+            .await;
         if let Ok(false) = waited {
             waited = self.wait_for_rows(&planned, turn).await;
         }
@@ -329,6 +344,9 @@ impl<'c, 'a> Committer<'c, 'a> {
         };
         if !proposes && !self.is_remembered(unit) {
             return Ok(unchanged(planned));
+        }
+        if let Some(key) = self.outdated_by(&planned).map_err(|e| at_end(e.into()))? {
+            return Ok(Attempt::Conflict { key });
         }
         if turn.is_none()
             && let Some(key) = service.contention.first_contended(planned.changed_keys())
@@ -434,9 +452,12 @@ impl<'c, 'a> Committer<'c, 'a> {
     /// waits for the job first.
     async fn applied(&self, planned: Planned, applied: &Applied) -> Result<Vec<StatementResult>> {
         let messages = appended(&applied.results);
+        let mut results = planned.results;
         let (index, results) = match planned.job {
-            Some(job) => self.finish_job(job, planned.results).await?,
-            None => (applied.index, planned.results),
+            Some(job) if !self.leaves_to(job, &mut results).await? => {
+                self.finish_job(job, results).await?
+            }
+            _ => (applied.index, results),
         };
         self.with_receipt(results, index, &messages)
     }
@@ -571,11 +592,17 @@ impl<'c, 'a> Committer<'c, 'a> {
                 room,
                 ..self.cx.evaluation(at, Arc::clone(&changes.state), &session)
             };
-            let evaluated = self.cx.service.evaluate(evaluation, deadline);
-            let mut evaluated = evaluated.await.map_err(at_this)?;
+            let mut evaluated = {
+                let evaluated = pin!(self.cx.service.evaluate(evaluation, deadline));
+                timeouts::limited(self.cx, at, evaluated)
+                    .await
+                    .map_err(at_this)?
+            };
             if let Some(first) = evaluated.plan.next_round.take() {
-                let rounds = self.plan_rounds((unit, at), *first, session.clone(), &mut changes);
-                evaluated = match Box::pin(rounds).await.map_err(at_this)? {
+                let first = (*first, evaluated.plan.locked_tables);
+                let rounds = self.plan_rounds((unit, at), first, session.clone(), &mut changes);
+                let rounds = timeouts::limited(self.cx, at, Box::pin(rounds));
+                evaluated = match rounds.await.map_err(at_this)? {
                     Ok(last) => last,
                     Err(need) => {
                         planned.need = Some(need);
@@ -606,6 +633,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             *job = job.or(plan.job);
             planned.continues |= plan.continues;
             planned.whole_tables.extend(&plan.locked_tables);
+            planned.turns.extend_from_slice(&plan.turns);
             let added = self.cx.service.checked(changes.add(plan, is_needed));
             added.map_err(at_this)?;
             let UnitChanges {

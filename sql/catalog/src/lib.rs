@@ -29,3 +29,5 @@ pub mod work;
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: heap::Counting = heap::Counting;
+
+pub use limits::statement_rows_max;

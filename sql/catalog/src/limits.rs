@@ -16,3 +16,16 @@ pub const RESERVE_DIVISOR: usize = 8;
 /// Maximum memory of a statement on a thread that serves requests. Beyond: the statement is started
 /// again on a separate thread.
 pub const STATEMENT_INLINE_MAX_BYTES: usize = 64 * MIB;
+
+/// Returns [`types::limits::ROWS_PER_STATEMENT_MAX`] for the rows that an UPDATE, a DELETE or a
+/// change of a table reads. Tests lower it with `DUET_TEST_STATEMENT_ROWS`, which a release
+/// ignores.
+pub fn statement_rows_max() -> usize {
+    static MAX: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
+        let lowered = std::env::var("DUET_TEST_STATEMENT_ROWS").ok();
+        let lowered = lowered.filter(|_| cfg!(debug_assertions));
+        (lowered.and_then(|rows| rows.parse().ok()))
+            .unwrap_or(types::limits::ROWS_PER_STATEMENT_MAX)
+    });
+    *MAX
+}

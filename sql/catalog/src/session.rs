@@ -70,6 +70,9 @@ pub struct Session<'a> {
     pub step: Option<OwnersStep>,
     /// What the earlier statements of the session have copied.
     pub copies: &'a [Copied],
+    /// The name that the client has given to its session or file, see
+    /// [`types::job::EveryUser::script`].
+    pub script: Option<&'a str>,
     /// The enum types that expressions can use. The planner sets this field.
     pub types: Option<&'a UserTypes>,
     /// The namespace with the temporary tables of the client's session, as it is in the latest
@@ -101,6 +104,7 @@ impl<'a> Session<'a> {
             rounds: None,
             step: None,
             copies: &[],
+            script: None,
             types: None,
             temporary: None,
         }

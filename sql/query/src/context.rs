@@ -338,11 +338,26 @@ impl<'a> QueryContext<'a> {
         &self,
         source: &Source<'_>,
         name: &TableReference,
-        table: Arc<Table>,
+        Named { table, before }: Named,
+    ) -> Result<Arc<dyn TableProvider>> {
+        let rows = self.current_rows(source, name, &table)?;
+        match before {
+            Some(before) => views::as_it_was(rows, &table, &before),
+            None => Ok(rows),
+        }
+    }
+
+    /// Same as [`QueryContext::stored`], with the columns that the table has now. Its keys, indexes
+    /// and policies refer to these.
+    fn current_rows(
+        &self,
+        source: &Source<'_>,
+        name: &TableReference,
+        table: &Arc<Table>,
     ) -> Result<Arc<dyn TableProvider>> {
         let mut extended = match name.catalog() {
-            Some(_) => Arc::new(with_row_ids(&table)),
-            None => Arc::clone(&table),
+            Some(_) => Arc::new(with_row_ids(table)),
+            None => Arc::clone(table),
         };
         if source.has_ctid {
             extended = Arc::new(with_ctid(&extended));
@@ -352,9 +367,9 @@ impl<'a> QueryContext<'a> {
         let access = RowAccess::for_caller(read, catalog, self.session, extended, select, filter);
         let access = access.map_err(boxed)?;
         if let Some(view) = &table.view {
-            return self.view(&table, view);
+            return self.view(table, view);
         }
-        let keys = (source.keys)(&table).map_err(|e| DataFusionError::External(Box::new(e)))?;
+        let keys = (source.keys)(table).map_err(|e| DataFusionError::External(Box::new(e)))?;
         let key = match self.has_keys.load(Ordering::Relaxed) && self.without_key != Some(table.id)
         {
             true => grouped_keys::of(access.table()),
@@ -381,8 +396,7 @@ impl<'a> QueryContext<'a> {
 
     /// Returns a table with the rows of a view's query.
     fn view(&self, table: &Table, view: &View) -> Result<Arc<dyn TableProvider>> {
-        let names = table.columns.iter().map(|column| column.name.clone());
-        let key = (table.id, names.collect(), self.is_recursive());
+        let key = (table.id, self.is_recursive());
         let plan = match self.views.get(&key) {
             Some(plan) => plan,
             None => {
@@ -397,24 +411,28 @@ impl<'a> QueryContext<'a> {
     }
 }
 
+/// The stored table or view to which a name refers.
+struct Named {
+    table: Arc<Table>,
+    /// Its definition when the view that names it was created, if that is an earlier one.
+    before: Option<Arc<Table>>,
+}
+
 impl Source<'_> {
     /// Returns the stored table or view with this name.
-    fn table(&self, namespace: &str, name: &str) -> storage::Result<Option<Arc<Table>>> {
+    fn table(&self, namespace: &str, name: &str) -> storage::Result<Option<Named>> {
         if let Some(view) = self.within.last() {
             return self.of_view(view, namespace, name);
         }
         let found = self.catalog.table(self.read.as_ref(), namespace, name)?;
-        Ok(found.map(|found| found.record))
+        Ok(found.map(|found| Named {
+            table: found.record,
+            before: None,
+        }))
     }
 
-    /// Returns the table to which a name in a view's query refers, with the columns that it had
-    /// when the view was created.
-    fn of_view(
-        &self,
-        view: &View,
-        namespace: &str,
-        name: &str,
-    ) -> storage::Result<Option<Arc<Table>>> {
+    /// Returns the table to which a name in a view's query refers.
+    fn of_view(&self, view: &View, namespace: &str, name: &str) -> storage::Result<Option<Named>> {
         let is_meant = |source: &&ViewSource| source.namespace == namespace && source.name == name;
         let Some(meant) = view.sources.iter().find(is_meant) else {
             return Ok(None);
@@ -425,10 +443,14 @@ impl Source<'_> {
         };
         let table = found.record;
         if table.schema_version == meant.schema_version {
-            return Ok(Some(table));
+            let before = None;
+            return Ok(Some(Named { table, before }));
         }
         let before = self.catalog.table_version(read, id, meant.schema_version)?;
-        Ok(before.map(|before| Arc::new(views::as_it_was(&table, &before.record))))
+        Ok(before.map(|before| Named {
+            table,
+            before: Some(before.record),
+        }))
     }
 }
 

@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DataFusionError, Result};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::common::{DataFusionError, Result, ScalarValue, TableReference};
+use datafusion::datasource::{TableProvider, ViewTable, provider_as_source};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use sql_syntax::visitors::visit_mut;
 use sqlparser::ast::{Query, VisitorMut};
 use types::ids::TableId;
@@ -31,9 +32,8 @@ pub struct PlannedViews {
     plans: Mutex<BTreeMap<Key, LogicalPlan>>,
 }
 
-/// The id of a view, the names of its columns in the enclosing query, and whether that query is
-/// recursive. Another view sees the columns that existed when it was created, with their old names.
-pub type Key = (TableId, Vec<String>, bool);
+/// The id of a view, and whether the enclosing query is recursive.
+pub type Key = (TableId, bool);
 
 impl PlannedViews {
     /// Returns the plan of a view, if the statement has used it before.
@@ -126,21 +126,34 @@ impl VisitorMut for Inline {
     }
 }
 
-/// Returns the table as its earlier definition `before` described it. Columns that were added later
-/// are missing, and renamed columns have their old names. Indexes with SQL texts are missing too,
-/// because the texts contain the current names.
-pub fn as_it_was(table: &Table, before: &Table) -> Table {
-    let former = |column: &Column| {
-        let name = column.name.clone();
-        table.column(column.id).map(|now| Column {
-            name,
-            ..now.clone()
-        })
-    };
-    let indexes = table.indexes.iter().filter(|index| !index.has_texts());
-    Table {
-        columns: before.columns.iter().filter_map(former).collect(),
-        indexes: indexes.cloned().collect(),
-        ..table.clone()
+/// Returns the `rows` of a table with the columns of its earlier definition `before`. Columns that
+/// were added later are missing, and renamed ones have their old names. Dropped columns are NULL,
+/// so that a list of aliases still fits.
+///
+/// # Errors
+/// Returns DataFusion's errors for an invalid plan.
+pub fn as_it_was(
+    rows: Arc<dyn TableProvider>,
+    table: &Table,
+    before: &Table,
+) -> Result<Arc<dyn TableProvider>> {
+    let is_same =
+        |(now, former): (&Column, &Column)| (now.id, &now.name) == (former.id, &former.name);
+    if table.columns.len() == before.columns.len()
+        && table.columns.iter().zip(&before.columns).all(is_same)
+    {
+        return Ok(rows);
     }
+    let name = TableReference::partial(table.namespace.as_str(), table.name.as_str());
+    let scan = LogicalPlanBuilder::scan(name, provider_as_source(rows), None)?;
+    let current = scan.schema().columns();
+    let former = before.columns.iter().map(|column| {
+        let at = table.columns.iter().position(|now| now.id == column.id);
+        let value = at.map_or(lit(ScalarValue::Null), |at| {
+            Expr::Column(current[at].clone())
+        });
+        value.alias(&column.name)
+    });
+    let plan = scan.project(former)?.build()?;
+    Ok(Arc::new(ViewTable::new(plan, None)))
 }

@@ -1,24 +1,28 @@
 //! Keeps a migration from losing the rows of other owners (docs/adr/0074-every-user.md).
 //!
 //! A write reaches the rows of one owner, and DROP those of all. So the plain write of a `dba` gets
-//! a notice, and its plan says what it has copied. [`drops`] refuses to drop a partial copy.
+//! a notice, and its plan says what it has copied. [`drops`] refuses to drop what a copy has
+//! missed.
 
+mod columns;
 mod drops;
+mod repetition;
 
+use std::slice;
 use std::sync::Arc;
-use std::{ptr, slice};
 
 use sql_catalog::failure::Result;
-use sql_syntax::statement::Statement;
+use sql_syntax::statement::{EveryUser, Statement};
 use storage::Read;
-use types::copies::{Copied, NamedColumn, Owners, remember};
-use types::ids::TableId;
-use types::schema::{Column, Role, Table};
+use types::copies::{AT_COMMIT, Copied, Owners};
+use types::schema::{Role, Table};
 
+use self::columns::{Source, made_by, of_sources, sources};
 use super::context::Context;
+use super::coverage;
 use super::draft::Plan;
-use super::mentions::{Mention, Mentions, Place};
-use super::owners::{BaseTable, base_tables, next_owner};
+use super::mentions::Mentions;
+use super::owners::next_owner;
 use super::transaction::reshaped::decode;
 use super::writes::insert;
 
@@ -26,14 +30,18 @@ use super::writes::insert;
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if it drops something that is only partly copied.
-pub(super) fn follow(context: &Context<'_>, statement: &Statement, mut plan: Plan) -> Result<Plan> {
+pub(super) async fn follow(
+    context: &Context<'_>,
+    statement: &Statement,
+    mut plan: Plan,
+) -> Result<Plan> {
     let session = &context.session;
     // The statements in DO have done this themselves.
     if session.role < Role::Dba || matches!(statement, Statement::Do(_)) {
         return Ok(plan);
     }
     if statement.may_define() {
-        drops::check(context, statement, &mut plan)?;
+        Box::pin(drops::check(context, statement, &mut plan)).await?;
     }
     match statement {
         Statement::ExecuteAs(execute) if reads_rows(&execute.statement) => {
@@ -54,6 +62,13 @@ pub(super) fn follow(context: &Context<'_>, statement: &Statement, mut plan: Pla
             let sources = sources(context, &mentions, &owners)?;
             plan.copies = of_sources(context, (&mentions, &sources), &owners, created)?;
             if let Some(table) = first_with_others(context, &sources)? {
+                if let (Statement::Update(update), false) = (statement, plan.copies.is_empty()) {
+                    let text = repetition::text_of(update);
+                    let record = text.and_then(|text| repetition::record(context, &text));
+                    for copy in &mut plan.copies {
+                        copy.statement.clone_from(&record);
+                    }
+                }
                 plan.answer = plan.answer.with_notice(format!(
                     "table {} also has rows of other owners, which this statement has skipped; \
                      EXECUTE AS EVERY USER (…) reaches them",
@@ -63,7 +78,18 @@ pub(super) fn follow(context: &Context<'_>, statement: &Statement, mut plan: Pla
         }
         _ => {}
     }
+    coverage::extend(context, &mut plan)?;
     Ok(plan)
+}
+
+/// Returns what EXECUTE AS EVERY USER copies.
+pub(super) fn made_for_all(context: &Context<'_>, every: &EveryUser) -> Result<Vec<Copied>> {
+    let mut copies = made_by(context, &every.statement, &Owners::All)?;
+    for copy in &mut copies {
+        copy.statement = repetition::record(context, &every.text);
+        copy.covers = Some(AT_COMMIT);
+    }
+    Ok(copies)
 }
 
 /// Returns true for a write that may depend on existing rows.
@@ -74,165 +100,6 @@ fn reads_rows(statement: &Statement) -> bool {
         Update(_) | Delete(_) | Merge(_) | With(_) | Truncate(_) | CreateTableAs(_) => true,
         _ => false,
     }
-}
-
-/// A table that a statement reads, and the place that names it.
-type Source<'m> = (&'m Mention, BaseTable);
-
-/// Returns the copies of the caller's rows that the session has put into a table from another one.
-fn copies_in<'a>(context: &Context<'a>, table: TableId) -> impl Iterator<Item = &'a Copied> {
-    let all = context.session.copies.iter();
-    all.filter(move |of| {
-        of.into == table && of.table != table && matches!(of.owners, Owners::Caller(_))
-    })
-}
-
-/// Returns the tables that have owners, or from which a plain write can pass a copy on.
-fn sources<'m>(
-    context: &Context<'_>,
-    mentions: &'m Mentions,
-    owners: &Owners,
-) -> Result<Vec<Source<'m>>> {
-    let mut sources = Vec::new();
-    for mention in mentions.tables.iter().filter(|of| of.is_read) {
-        for base in base_tables(context, &mention.name)? {
-            let passes_on = matches!(owners, Owners::Caller(_))
-                && copies_in(context, base.table.id).next().is_some();
-            if (base.table.kind.has_owner() || passes_on) && !base.table.is_relayed() {
-                sources.push((mention, base));
-            }
-        }
-    }
-    Ok(sources)
-}
-
-/// Returns what a statement copies for these owners.
-pub(super) fn made_by(
-    context: &Context<'_>,
-    statement: &Statement,
-    owners: &Owners,
-) -> Result<Vec<Copied>> {
-    let mentions = Mentions::of(statement);
-    let sources = sources(context, &mentions, owners)?;
-    of_sources(context, (&mentions, &sources), owners, None)
-}
-
-/// A column that a statement assigns, or a table to which it adds rows.
-struct Target<'m> {
-    /// `None` for the table of CREATE TABLE AS.
-    mention: Option<&'m Mention>,
-    table: TableId,
-    /// The name of the column in the statement.
-    name: Option<&'m String>,
-    column: Option<NamedColumn>,
-}
-
-fn targets<'m>(
-    context: &Context<'_>,
-    mentions: &'m Mentions,
-    created: Option<TableId>,
-) -> Result<Vec<Target<'m>>> {
-    let mut targets = Vec::from_iter(created.map(|table| Target {
-        mention: None,
-        table,
-        name: None,
-        column: None,
-    }));
-    for mention in &mentions.tables {
-        let Some(assigned) = &mention.written else {
-            continue;
-        };
-        for BaseTable { table, .. } in base_tables(context, &mention.name)? {
-            for name in assigned
-                .iter()
-                .map(Some)
-                .chain(assigned.is_empty().then_some(None))
-            {
-                let column = name.and_then(|name| table.column_named(name));
-                targets.push(Target {
-                    mention: Some(mention),
-                    table: table.id,
-                    name,
-                    column: column.map(NamedColumn::of),
-                });
-            }
-        }
-    }
-    Ok(targets)
-}
-
-/// `created` is the table of CREATE TABLE AS.
-fn of_sources(
-    context: &Context<'_>,
-    (mentions, sources): (&Mentions, &[Source<'_>]),
-    owners: &Owners,
-    created: Option<TableId>,
-) -> Result<Vec<Copied>> {
-    let mut copies = Vec::new();
-    if sources.is_empty() {
-        return Ok(copies);
-    }
-    for target in targets(context, mentions, created)? {
-        let column = target.mention.zip(target.name);
-        for (source, is_condition) in sources.iter().flat_map(|of| [(of, false), (of, true)]) {
-            let table = &source.1.table;
-            let copy = Copied {
-                table: table.id,
-                columns: used_columns(mentions, source, &target, is_condition),
-                into: target.table,
-                assigned: target.column.clone(),
-                is_condition,
-                fills_nulls: column.is_some_and(|(of, name)| of.nulls.contains(name)),
-                owners: owners.clone(),
-            };
-            if copy.columns.is_empty() {
-                continue;
-            }
-            if matches!(owners, Owners::Caller(_)) && target.table != table.id {
-                for earlier in copies_in(context, table.id) {
-                    let passed_on = Copied {
-                        table: earlier.table,
-                        columns: earlier.columns.clone(),
-                        ..copy.clone()
-                    };
-                    remember(&mut copies, [&passed_on]);
-                }
-            }
-            remember(&mut copies, table.kind.has_owner().then_some(&copy));
-        }
-    }
-    Ok(copies)
-}
-
-/// Returns the columns of a source that give a target its values, or else that select its rows.
-fn used_columns(
-    mentions: &Mentions,
-    (mention, base): &Source<'_>,
-    target: &Target<'_>,
-    is_condition: bool,
-) -> Vec<NamedColumn> {
-    // A column that decides only its own new value is not copied.
-    let is_own = target.mention.is_some_and(|of| ptr::eq(of, *mention));
-    let is_used = |column: &&Column| {
-        let uses = |place| mentions.uses(&place, mention, &column.name);
-        match (&base.columns, is_condition) {
-            (Some(of_view), _) => !is_condition && of_view.contains(&column.id),
-            (None, true) => {
-                let is_assigned = mention
-                    .written
-                    .iter()
-                    .flatten()
-                    .any(|of| *of == column.name);
-                !(is_own && is_assigned) && uses(Place::Condition)
-            }
-            (None, false) if is_own && target.name == Some(&column.name) => false,
-            (None, false) => {
-                uses(Place::Source) || target.name.cloned().map(Place::Value).is_some_and(uses)
-            }
-        }
-    };
-    let used = base.table.columns.iter().filter(is_used);
-    used.map(NamedColumn::of).collect()
 }
 
 /// Returns the first table in which somebody else than the caller has rows.

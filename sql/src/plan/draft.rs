@@ -55,8 +55,10 @@ pub struct Plan {
     pub deferred: Vec<DeferredReference>,
     /// The effect of SET CONSTRAINTS on the transaction.
     pub check_times: Option<CheckTimeChange>,
-    /// The storage ids of the SHARED tables that LOCK TABLE names. Their writers should wait.
+    /// The storage ids of the tables that must stay unchanged. Their writers should wait.
     pub locked_tables: Vec<TableId>,
+    /// Names for which transactions wait as writers do for a row, each with true if it is shared.
+    pub turns: Vec<(Vec<u8>, bool)>,
     /// The round that must be planned after this plan, which then has no `answer`.
     pub next_round: Option<Box<Round>>,
     /// What the statement copies, see [`Session::copies`].
@@ -86,6 +88,7 @@ impl Plan {
             deferred: Vec::new(),
             check_times: None,
             locked_tables: Vec::new(),
+            turns: Vec::new(),
             next_round: None,
             copies: Vec::new(),
         }

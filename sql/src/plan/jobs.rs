@@ -10,6 +10,7 @@
 //! Dropping the index, the column or the table also deletes the job's record. Steps expect that
 //! record to be unchanged, so no step of a dropped job is applied.
 
+pub(super) mod cancels;
 pub(super) mod every_user;
 pub(super) mod expiry;
 mod index_steps;

@@ -13,6 +13,7 @@ mod accounts;
 mod allow_list;
 mod context;
 mod copies;
+mod coverage;
 mod describe;
 mod do_block;
 mod draft;
@@ -54,6 +55,7 @@ pub use self::accounts::current_grants::CurrentGrants;
 use self::accounts::{default_privileges, every_user, execute_as, grants, users};
 pub use self::context::Planner;
 use self::context::{Context, may_act_as};
+pub use self::coverage::cover_until;
 pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
 use self::expected::Lookups;
@@ -128,7 +130,10 @@ impl Planner {
         let planned = locking::plan(&context, statement).await;
         let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
-        let planned = planned.and_then(|plan| copies::follow(&context, statement, plan));
+        let planned = match planned {
+            Ok(plan) => copies::follow(&context, statement, plan).await,
+            failed => failed,
+        };
         // If the storage fails in a function such as nextval, the query returns an ordinary error.
         // So check for the original failure.
         if let Some(failure) = sequences.take_failure() {
@@ -191,6 +196,7 @@ impl Planner {
             Statement::CreateIndex(create) => indexes::create(context, create),
             Statement::RenameIndex(rename) => alter::rename_index(context, rename),
             Statement::Reindex(reindex) => reindex::plan(context, reindex),
+            Statement::CancelTask(id) => jobs::cancels::plan(context, *id),
             Statement::DropIndex(drop) => indexes::drop(context, drop),
             Statement::CreateView(create) => views::create(context, create).await,
             Statement::DropViews(drop) => views::drop(context, drop),

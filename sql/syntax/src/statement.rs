@@ -213,6 +213,8 @@ pub enum Statement {
     ShowCancelled(ShowCancelled),
     /// SHOW JOBS, which has the clauses of CANCEL.
     ShowJobs(Box<Notify>),
+    /// CANCEL TASK, with the id of a background job.
+    CancelTask(u32),
     /// SIGNAL or CANCEL.
     Notify(Box<Notify>),
     /// PUBLISH.

@@ -115,6 +115,11 @@ pub fn last_write(table: TableId) -> Vec<u8> {
     key
 }
 
+/// Returns true for a key of [`last_write`].
+pub fn is_last_write(key: &[u8]) -> bool {
+    Kind::of(key) == Some(Kind::Meta) && key.starts_with(&named("last_write"))
+}
+
 /// The key of a partition's last message that belongs to a user. Its value is the offset (u64). The
 /// key is removed with that message.
 pub fn last_owned(topic: TopicId, partition: PartitionId) -> Vec<u8> {

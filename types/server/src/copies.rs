@@ -1,18 +1,26 @@
 //! What a session has copied out of the columns of USER tables, and for which owners.
 //!
-//! A statement reads only the rows of one owner, but DROP reaches those of all. The planner refuses
-//! a DROP that follows the copy of only its caller's rows. These records are not in the state: the
-//! result of a statement has them, and its client sends them with a later one.
+//! The planner refuses a DROP that would lose a value which such a copy has missed. The result of a
+//! statement has these records, and its client sends them with a later one. An error has none, so
+//! the record of a job keeps them too.
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ColumnId, TableId};
+use crate::ids::{ColumnId, LogIndex, TableId};
 use crate::schema::{Column, Table};
 
 /// Maximum number of copies that a session remembers. Beyond: it forgets the oldest one.
 pub const COPIES_MAX: usize = 256;
 /// Maximum number of owners that one copy names. Beyond: it counts as a copy for all owners.
 pub const COPY_OWNERS_MAX: usize = 1_000;
+/// Maximum size of the text and the parameters that a copy keeps. Beyond: it cannot be repeated.
+pub const COPY_STATEMENT_MAX_BYTES: usize = 4_096;
+/// The value of [`Copied::covers`] in a plan. The log index of its commit replaces it.
+pub const AT_COMMIT: LogIndex = LogIndex::MAX;
+/// The advice of errors about a change that is too large, or that loses to other writers.
+pub const WAY_TO_REWRITE: &str = "To rewrite a column of a large or busy table, add a column, keep \
+    it current with a trigger, copy with EXECUTE AS EVERY USER or by ranges of keys, deploy, and \
+    drop the trigger and the old column together; see docs/migrations.md#rewriting-a-column";
 
 /// A part of a write whose values depend on columns of a table with owners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +39,32 @@ pub struct Copied {
     pub fills_nulls: bool,
     /// The owners whose rows were read.
     pub owners: Owners,
+    /// The statement, so that a DROP can try it again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statement: Option<CopyStatement>,
+    /// For EXECUTE AS EVERY USER: the log index up to which only the session has written to the
+    /// table since the copy began. 0 if another client has, or if the copy has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub covers: Option<LogIndex>,
+}
+
+/// A statement with the parts of its session that decide its meaning. The fields are those of
+/// [`crate::job::EveryUser`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CopyStatement {
+    /// SQL text, without EXECUTE AS EVERY USER.
+    pub text: String,
+    /// Its parameters, encoded as the fields of a row.
+    pub params: Vec<u8>,
+    /// The type that the client has declared for each parameter.
+    pub param_types: Vec<Option<String>>,
+    /// The namespace for unqualified names.
+    pub namespace: Option<String>,
+    /// The session's `search_path`.
+    pub search_path: Vec<String>,
+    /// The session's time zone. `None` for UTC.
+    pub time_zone: Option<String>,
 }
 
 /// The id and the name of a column. RENAME keeps the id, and a change of the type keeps the name.
@@ -63,15 +97,23 @@ pub enum Owners {
 }
 
 impl Copied {
-    /// Returns true if both differ at most in the owners that they name.
-    fn is_like(&self, other: &Copied) -> bool {
-        let kind = |of: &Copied| {
-            let is_plain = matches!(of.owners, Owners::Caller(_));
-            (of.table, of.into, of.is_condition, of.fills_nulls, is_plain)
-        };
+    /// Returns true if both read and write the same columns in the same way.
+    pub fn has_columns_of(&self, other: &Copied) -> bool {
+        let kind = |of: &Copied| (of.table, of.into, of.is_condition, of.fills_nulls);
         kind(self) == kind(other)
             && self.columns == other.columns
             && self.assigned == other.assigned
+    }
+
+    /// Returns true if one record can stand for both. Different statements for all owners can each
+    /// copy a part of the rows, so all of them are kept.
+    fn is_like(&self, other: &Copied) -> bool {
+        self.has_columns_of(other)
+            && match (&self.owners, &other.owners) {
+                (Owners::Caller(_), Owners::Caller(_)) => true,
+                (Owners::Caller(_), _) | (_, Owners::Caller(_)) => false,
+                _ => self.statement == other.statement,
+            }
     }
 }
 
@@ -79,7 +121,10 @@ impl Copied {
 pub fn remember<'a>(all: &mut Vec<Copied>, new: impl IntoIterator<Item = &'a Copied>) {
     for copy in new {
         let earlier = all.iter().position(|of| of.is_like(copy));
-        let owners = match (earlier.map(|at| all.remove(at).owners), &copy.owners) {
+        let earlier = earlier.map(|at| all.remove(at));
+        let is_same = (earlier.as_ref()).is_none_or(|of| of.statement == copy.statement);
+        let covers = copy.covers.or(earlier.as_ref().and_then(|of| of.covers));
+        let owners = match (earlier.map(|of| of.owners), &copy.owners) {
             (Some(Owners::Named(mut names)), Owners::Named(more)) => {
                 names.extend_from_slice(more);
                 names.sort_unstable();
@@ -97,6 +142,8 @@ pub fn remember<'a>(all: &mut Vec<Copied>, new: impl IntoIterator<Item = &'a Cop
         }
         all.push(Copied {
             owners,
+            statement: copy.statement.clone().filter(|_| is_same),
+            covers,
             ..copy.clone()
         });
     }
@@ -115,6 +162,8 @@ mod tests {
             is_condition: false,
             fills_nulls: false,
             owners,
+            statement: None,
+            covers: None,
         }
     }
 

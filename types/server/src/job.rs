@@ -117,6 +117,10 @@ pub struct EveryUser {
     pub tables: Vec<(TableId, Vec<NamedColumn>)>,
     /// The columns that the statement copies.
     pub copies: Vec<Copied>,
+    /// The name that the client has given to its session or file. A DROP there finds `copies` by
+    /// it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script: Option<String>,
     /// Number of owners that have committed.
     pub owners_done: u64,
     /// The owners for whom the statement has failed.

@@ -1,4 +1,4 @@
-//! A migration that has copied only its caller's rows cannot drop those of the other owners.
+//! A migration cannot drop values that its copy has missed.
 
 use cluster_tests::{Cluster, User};
 use serde_json::json;
@@ -17,8 +17,10 @@ const WAY: &str = "EXECUTE AS EVERY USER";
 
 /// Statements after which the last one would lose data. `{copy}` and `{drop}` are the constants.
 const REFUSED: &[&str] = &[
-    "UPDATE app.other o SET title = t.title FROM app.t WHERE t.id = o.id; {drop}",
-    "UPDATE app.other SET title = (SELECT max(title) FROM app.t); {drop}",
+    "{other}; UPDATE app.other o SET title = t.title FROM app.t WHERE t.id = o.id; {drop}",
+    "{other}; UPDATE app.other SET title = (SELECT max(title) FROM app.t); {drop}",
+    "UPDATE t SET new = coalesce(new, title); {drop}",
+    "{copy} WHERE id = 1; {copy} WHERE id = 2; {drop}",
     "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {drop}",
     "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET new = '' WHERE title IS NULL); {drop}",
     "{copy} WHERE new IS NULL; {drop}",
@@ -54,6 +56,12 @@ const ACCEPTED: &[&str] = &[
     "UPDATE other o SET new = o.title WHERE EXISTS (SELECT * FROM t); {drop}",
     "EXECUTE AS EVERY USER (UPDATE t SET new = 'done'); {copy} WHERE new IS NULL; {drop}",
     "{drop}",
+    "EXECUTE AS EVERY USER (UPDATE t SET new = 'a'); UPDATE t SET new = coalesce(new, title); {drop}",
+    "EXECUTE AS EVERY USER (UPDATE t SET new = 'a');
+     UPDATE t SET new = coalesce(new, title, unused); {drop}; ALTER TABLE t DROP unused",
+    "EXECUTE AS EVERY USER (UPDATE t SET new = title || now());
+     EXECUTE AS EVERY USER (UPDATE t SET new = upper(new)); INSERT INTO t VALUES (5); {drop}",
+    "EXECUTE AS EVERY USER (INSERT INTO other SELECT * FROM t); TRUNCATE t; DROP TABLE t",
     "UPDATE app.t SET new = 'a' RETURNING *; {drop}",
     "UPDATE app.t SET title = title || '!' WHERE title <> ''; {drop}",
     "UPDATE app.t SET new = 'a' WHERE EXISTS (SELECT * FROM app.other); {drop}",
@@ -68,6 +76,8 @@ const ACCEPTED: &[&str] = &[
 ];
 
 fn text(case: &str) -> String {
+    let other = "EXECUTE AS USER 'ann' (INSERT INTO app.other VALUES (1))";
+    let case = case.replace("{other}", other);
     case.replace("{copy}", COPY).replace("{drop}", DROP)
 }
 
@@ -158,6 +168,64 @@ async fn a_postgresql_session_and_a_file_remember_their_copies() {
         if is_refused {
             assert!(error.contains(WAY), "{case}: {error}");
             assert_kept(&admin).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_session_cannot_drop_what_its_copy_for_all_has_missed() {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    let (moves, drop_table) = (
+        "INSERT INTO app.other SELECT * FROM app.t",
+        "DROP TABLE app.t",
+    );
+    let stamped = "UPDATE app.t SET new = title, unused = now()";
+    let fails = "UPDATE app.t SET new = 1 / (ascii(title) - ascii('b'))";
+    let changes = "EXECUTE AS USER 'ann' (UPDATE app.t SET title = 'c')";
+    let spares = "EXECUTE AS USER 'ann' (UPDATE app.t SET unused = 'c')";
+    let retypes = &format!("BEGIN; ALTER TABLE app.t ALTER id TYPE BIGINT; {DROP}; COMMIT");
+    let corrects = |part: &str| format!("{WAY} ({COPY} {part}); {DROP}");
+    for (copy, by_another_client, drop, is_refused) in [
+        (COPY, changes, DROP, true),
+        (
+            COPY,
+            "EXECUTE AS USER 'cy' (INSERT INTO app.t VALUES (1, 'c'))",
+            DROP,
+            true,
+        ),
+        (COPY, spares, DROP, false),
+        (stamped, spares, DROP, false),
+        ("UPDATE app.t SET new = title || now()", spares, DROP, true),
+        (moves, spares, drop_table, true),
+        (moves, "SELECT 1", drop_table, false),
+        (fails, "SELECT 1", DROP, true),
+        (COPY, changes, retypes, true),
+        (fails, "SELECT 1", &corrects(""), false),
+        (fails, "SELECT 1", &corrects("WHERE id > 5"), true),
+        (
+            fails,
+            "EXECUTE AS USER 'bob' (DELETE FROM app.t)",
+            DROP,
+            false,
+        ),
+    ] {
+        admin.ok(SETUP).await;
+        let session = root(&cluster, 0).await;
+        let copied = session.batch_execute(&format!("{WAY} ({copy})")).await;
+        assert_eq!(copied.is_err(), copy == fails, "{copy}");
+        admin.ok(by_another_client).await;
+        let error = session.batch_execute(drop).await.err();
+        let names_way = error.map(|of| of.as_db_error().unwrap().message().contains(WAY));
+        assert_eq!(
+            names_way,
+            is_refused.then_some(true),
+            "{copy}; {by_another_client}"
+        );
+        if is_refused {
+            let alone = if drop == drop_table { drop } else { DROP };
+            session.batch_execute("ROLLBACK").await.unwrap();
+            root(&cluster, 0).await.batch_execute(alone).await.unwrap();
         }
     }
 }

@@ -146,11 +146,14 @@ async fn files_apply_once_and_in_order_as_people_save_them() {
         format!("{}DROP TABLE IF EXISTS nothing", insert("ten")),
     );
     project.write("11.sql", "-- to do\n");
+    project.write("9.undo.runs.sql", "DROP TABLE runs;");
+    fs::create_dir(project.directory.path().join("migrations/12_prisma")).unwrap();
     let said = project.succeeds(&[]).await;
     for part in [
         "10.sql:2: notice: table \"nothing\"",
         "down section",
         "skipped migrations/11.sql",
+        "9.down.sql, 9.undo.runs.sql, 12_prisma/",
     ] {
         assert!(said.contains(part), "nothing about {part:?}: {said}");
     }
@@ -406,6 +409,55 @@ async fn a_plain_copy_in_an_earlier_run_keeps_its_column() {
 }
 
 #[tokio::test]
+async fn undo_parts_that_a_release_has_applied_stay_valid() {
+    let project = Project::new(1).await;
+    let (up, down) = (insert("up"), insert("down"));
+    project.write("2.sql", format!("{up}{down}"));
+    project.write("3.sql", format!("{up}{down}"));
+    project.write("4.sql", &down);
+    project.succeeds(&[]).await;
+    // These are the records that b694e21f has for the following files.
+    let rename = "UPDATE duet.migrations SET name = '4.undo.sql' WHERE name = '4.sql'";
+    project.root.ok(rename).await;
+    project.remove("4.sql");
+    project.write("4.undo.sql", &down);
+    for (names, marker) in [
+        (["2.sql", "5.sql"], "Down Migration:"),
+        (["3.sql", "6.sql"], "undo"),
+    ] {
+        for name in names {
+            project.write(name, format!("{up}-- {marker}\n{down}"));
+        }
+    }
+    project.fails(&[], &["6.sql:2: ", "migrate:down"]).await;
+    project.remove("6.sql");
+    project.succeeds(&[]).await;
+    assert_eq!(
+        project.runs().await,
+        ["up", "down", "up", "down", "down", "up"]
+    );
+}
+
+#[tokio::test]
+async fn a_resumed_file_keeps_what_was_written_after_its_copy() {
+    let project = Project::new(1).await;
+    let setup = "CREATE USER TABLE public.p (old TEXT, new TEXT);
+        EXECUTE AS USER 'ann' (INSERT INTO public.p VALUES ('a'))";
+    project.root.ok(setup).await;
+    let file = "-- duet:no-transaction
+        EXECUTE AS EVERY USER (UPDATE p SET new = old); INSERT INTO gate VALUES (1);
+        ALTER TABLE p DROP COLUMN old;";
+    project.write("2.sql", file);
+    project.fails(&[], &["statement 2 has failed"]).await;
+    let later = "EXECUTE AS USER 'ann' (UPDATE public.p SET old = 'b'); DELETE FROM public.gate";
+    project.root.ok(later).await;
+    project.fails(&["--resume-at", "3"], &["cannot drop"]).await;
+    project.succeeds(&["--resume-at", "1"]).await;
+    let all = "EXECUTE AS EVERY USER (SELECT * FROM public.p)";
+    assert_eq!(project.root.cells(all).await, json!([["ann", "b"]]));
+}
+
+#[tokio::test]
 async fn a_copy_that_fails_for_one_owner_keeps_its_column() {
     let project = Project::new(1).await;
     let setup = "CREATE USER TABLE public.p (old TEXT, new INT);
@@ -420,4 +472,9 @@ async fn a_copy_that_fails_for_one_owner_keeps_its_column() {
     project.fails(&[], &parts).await;
     let skips = ["--resume-at", "2"];
     project.fails(&skips, &["cannot resume"]).await;
+    project.write(
+        "2.sql",
+        file.replace("old::int", "length(old) WHERE old <> ''"),
+    );
+    project.succeeds(&["--resume-at", "1"]).await;
 }

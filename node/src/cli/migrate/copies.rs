@@ -68,6 +68,10 @@ pub async fn store(
     if !copies.iter().any(is_plain) {
         copies.clear();
     }
+    // Before a later file, new code may have begun to write the new column.
+    for copy in copies.iter_mut().filter(|copy| !is_plain(copy)) {
+        (copy.statement, copy.covers) = (None, None);
+    }
     let text = literal(&serde_json::json!(copies).to_string());
     let sql = format!("UPDATE duet.migrations SET copies = {text} WHERE run = '{run}'");
     retry::send(client, &sql, Retries::Short).await?;

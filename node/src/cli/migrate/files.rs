@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
+use super::undo::{self, Marker};
 use crate::cli::error::CliError;
 use crate::cli::sql::read_file;
 use crate::cli::sql::statements::{self, Statement};
@@ -13,25 +14,13 @@ use crate::cli::sql::statements::{self, Statement};
 /// The comment line with which a file opts out of being one transaction.
 pub const NO_TRANSACTION: &str = "-- duet:no-transaction";
 
-/// The comments with which dbmate, goose, sql-migrate and node-pg-migrate begin the part of a file
-/// that undoes it, in lower case and without spaces.
-const DOWN: [&str; 4] = [
-    "migrate:down",
-    "+goosedown",
-    "+migratedown",
-    "downmigration",
-];
-/// Their comments for the other part.
-const UP: [&str; 4] = ["migrate:up", "+gooseup", "+migrateup", "upmigration"];
-/// The comments that opt out of the transaction, in the same form.
+/// The comments that opt out of the transaction, as [`undo::plain`] returns them.
 const OPT_OUT: [&str; 4] = [
     "duet:no-transaction",
     "migrate:uptransaction:false",
     "+goosenotransaction",
     "+migrateupnotransaction",
 ];
-/// The ends of the names of files that undo a migration.
-const DOWN_FILES: [&str; 2] = [".down.sql", ".rollback.sql"];
 
 /// A file of statements.
 #[derive(Debug)]
@@ -49,24 +38,38 @@ pub struct Migration {
     pub down: Option<u64>,
 }
 
-/// Returns the migrations in a directory, in the order of their names.
-pub fn read_all(directory: &Path) -> Result<Vec<Migration>, CliError> {
-    let mut migrations = Vec::new();
+/// Returns the names in a directory, in order. Those of subdirectories end with `/`.
+pub fn list(directory: &Path) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
     for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
         let entry = entry.map_err(CliError::file(directory))?;
-        if is_migration(&entry.file_name().to_string_lossy()) {
-            migrations.push(Migration::read(&entry.path())?);
-        }
+        let slash = if entry.path().is_dir() { "/" } else { "" };
+        names.push(entry.file_name().to_string_lossy().into_owned() + slash);
     }
-    migrations.sort_by_cached_key(|migration| sort_key(&migration.name));
-    Ok(migrations)
+    // Editors and macOS put hidden files beside the real ones.
+    names.retain(|name| !name.starts_with('.'));
+    names.sort_by_cached_key(|name| sort_key(name));
+    Ok(names)
 }
 
-fn is_migration(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let undoes = DOWN_FILES.iter().any(|end| name.ends_with(end));
-    // Editors and macOS put hidden files beside the real ones.
-    name.ends_with(".sql") && !name.starts_with('.') && !undoes
+/// Returns the migrations among the `names` in a directory, and the other names. `applied` returns
+/// the checksum of a file that the cluster has applied.
+pub fn read_all<'a>(
+    directory: &Path,
+    names: &'a [String],
+    applied: impl Fn(&str) -> Option<String>,
+) -> Result<(Vec<Migration>, Vec<&'a str>), CliError> {
+    let (mut migrations, mut ignored) = (Vec::new(), Vec::new());
+    for name in names {
+        let checksum = applied(name);
+        let is_sql = name.to_lowercase().ends_with(".sql");
+        if is_sql && (checksum.is_some() || !undo::is_undo_file(name, names)) {
+            migrations.push(Migration::read(&directory.join(name), checksum)?);
+        } else {
+            ignored.push(name.as_str());
+        }
+    }
+    Ok((migrations, ignored))
 }
 
 /// Returns a key that sorts names by their characters, and the numbers in them by value.
@@ -87,40 +90,60 @@ pub fn sort_key(name: &str) -> (Vec<u8>, String) {
 }
 
 impl Migration {
-    /// Reads a file. An error names the line that is invalid.
-    pub fn read(path: &Path) -> Result<Migration, CliError> {
+    /// Reads a file. An error names the line that is invalid. `applied` is the checksum with which
+    /// the cluster has applied it, perhaps with a part that is now known to undo it.
+    pub fn read(path: &Path, applied: Option<String>) -> Result<Migration, CliError> {
         let invalid = |(line, problem): (u64, String)| {
             CliError::Migration(format!("{}:{line}: {problem}", path.display()))
         };
-        Migration::parse(path, read_file(path, None)?).map_err(invalid)
+        let text = read_file(path, None)?;
+        let as_released = applied
+            .as_ref()
+            .map(|_| Migration::parse(path, text.clone(), false));
+        match as_released {
+            Some(Ok(file)) if Some(file.checksum()) == applied => Ok(file),
+            _ => Migration::parse(path, text, true).map_err(invalid),
+        }
     }
 
-    fn parse(path: &Path, text: String) -> Result<Migration, (u64, String)> {
-        let (mut is_transaction, mut down) = (true, None);
-        for comment in statements::comments(&text) {
-            let words = comment.text.trim_start_matches('-').split_whitespace();
-            let plain = words.collect::<String>().to_lowercase();
-            // The tools with a prefix allow options after their markers.
-            let is = |marker: &&str| match marker.contains([':', '+']) {
-                true => plain.starts_with(marker),
-                false => plain == *marker,
-            };
-            if down.is_some() && UP.iter().any(is) {
+    /// Without `knows_all`, only [`Marker::Down`] ends the part that runs.
+    fn parse(path: &Path, text: String, knows_all: bool) -> Result<Migration, (u64, String)> {
+        let (mut is_transaction, mut down, mut unknown) = (true, None, Vec::new());
+        let comments = statements::comments(&text);
+        for comment in &comments {
+            let plain = undo::plain(comment);
+            let marker = undo::marker(comment).filter(|of| knows_all || *of == Marker::Down);
+            if down.is_some() && marker == Some(Marker::Up) {
                 let problem = "the up section follows the down section; put it first";
                 return Err((comment.line, problem.into()));
             } else if down.is_some() {
                 continue;
-            } else if DOWN.iter().any(is) {
+            } else if matches!(marker, Some(Marker::Down | Marker::NewDown)) {
                 down = Some((comment.line, comment.at));
             } else if OPT_OUT.contains(&plain.as_str()) {
                 is_transaction = false;
             } else if plain.starts_with("duet:") {
                 let problem = format!("unknown option; the only one is `{NO_TRANSACTION}`");
                 return Err((comment.line, problem));
+            } else if marker == Some(Marker::Unknown) {
+                unknown.push(comment.line);
             }
         }
         let up = &text[..down.map_or(text.len(), |(_, at)| at)];
         let statements = statements::statements(up).map_err(|(at, what)| (at, what.to_owned()))?;
+        // Above all statements, such a line can be the title of further comments.
+        let is_title = |line: u64| {
+            statements.first().is_some_and(|first| line < first.line)
+                && comments.iter().any(|next| next.line == line + 1)
+        };
+        let is_followed = |line: u64| statements.last().is_some_and(|last| line < last.line);
+        if let Some(line) =
+            (unknown.into_iter()).find(|line| is_followed(*line) && !is_title(*line))
+        {
+            let problem = "this comment seems to begin a part that undoes the migration; write \
+                           `-- migrate:down` to skip that part, or reword the comment to run it";
+            return Err((line, problem.into()));
+        }
         let steps = steps(&statements)?;
         if let Some(begin) = statements.iter().find(|statement| statement.begins())
             && is_transaction
@@ -172,6 +195,14 @@ impl Migration {
             .collect()
     }
 
+    /// Returns the name by which a resumed run finds the jobs of earlier ones. It changes with the
+    /// first copy for all users, after whose correction all copies must run again.
+    pub fn script_name(&self) -> String {
+        let copies = |step: &Range<usize>| self.statements[step.start].is_for_every_user();
+        let steps = self.steps.iter().position(copies).map_or(0, |at| at + 1);
+        format!("{} {}", self.name, self.checksum_before(steps))
+    }
+
     /// Returns the position of the first statement of a step, or that after the last statement.
     pub fn start_of(&self, step: usize) -> usize {
         self.steps
@@ -219,7 +250,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Migration, (u64, String)> {
-        Migration::parse(Path::new("1.sql"), text.to_owned())
+        Migration::parse(Path::new("1.sql"), text.to_owned(), true)
     }
 
     #[test]
@@ -252,6 +283,12 @@ mod tests {
             "-- +goose Down",
             "-- +migrate Down",
             "---- Down Migration",
+            "-- Down Migration:",
+            "-- down migration (drops t)",
+            "-- //@UNDO",
+            "-- !Downs",
+            "---- create above / drop below ----",
+            "-- Down",
         ] {
             let file = parse(&format!("SELECT 1\n{marker}\nDROP TABLE t;")).unwrap();
             assert_eq!(
@@ -261,8 +298,15 @@ mod tests {
             );
             assert_eq!(file.down, Some(2));
         }
-        let prose = parse("-- Down migrations are not needed.\nSELECT 1").unwrap();
-        assert_eq!(prose.statements.len(), 1);
+        for prose in [
+            "-- Down migrations are not needed.\nSELECT 1",
+            "-- Rollback:\n-- DROP TABLE t;\nSELECT 1",
+            "SELECT 1;\n-- Rollback:\n-- DROP TABLE t;",
+            "-- undo log\nSELECT 1",
+            "-- ======\nSELECT 1",
+        ] {
+            assert_eq!(parse(prose).unwrap().statements.len(), 1, "{prose}");
+        }
     }
 
     #[test]
@@ -275,6 +319,9 @@ mod tests {
             "\n-- duet:notransaction\nSELECT 1;",
             "-- migrate:down\n-- migrate:up\nSELECT 1;",
             "SELECT 1;\n\\i other.sql",
+            "SELECT 1;\n-- === ROLLBACK ===\n-- why\nDROP TABLE t",
+            "SELECT 1;\n-- +migrate:undo\nDROP TABLE t",
+            "\n-- Roll back:\nDROP TABLE t",
         ] {
             assert_eq!(parse(text).unwrap_err().0, 2, "{text}");
         }

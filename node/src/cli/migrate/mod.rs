@@ -3,10 +3,13 @@
 mod copies;
 mod files;
 mod history;
+mod progress;
 mod request;
 mod resume;
 mod retry;
+mod seeds;
 mod stepwise;
+mod undo;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -20,14 +23,16 @@ use self::history::{Record, State, literal};
 use self::request::Request;
 pub use self::resume::Resume;
 use self::retry::Retries;
+pub use self::seeds::seed;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
 use super::terminal;
+use crate::limits::MIGRATION_IGNORED_NAMES_MAX;
 
 /// The directory of a project's migrations.
 pub const DIRECTORY: &str = "migrations";
 /// The tables that record migrations and seeds.
-pub const TABLES: [&str; 2] = ["duet.migrations", "duet.seeds"];
+pub const TABLES: [&str; 3] = ["duet.migrations", "duet.seeds", "duet.seed_checksums"];
 
 /// Arguments of `duet migrate`.
 #[derive(Args, Debug)]
@@ -60,11 +65,17 @@ pub async fn apply_all(
     directory: &Path,
     mut resume: Resume,
 ) -> Result<usize, CliError> {
-    let files = files::read_all(directory)?;
+    let names = files::list(directory)?;
     // Unlike the requests below, this one fails at once if the URL is wrong.
     client.me().await?;
     history::create(client).await?;
     let mut records = history::read(client).await?;
+    let applied = |name: &str| {
+        let is_meant = |record: &&Record| record.name == name && record.state == State::Applied;
+        records.iter().find(is_meant).map(|of| of.checksum.clone())
+    };
+    let (files, ignored) = files::read_all(directory, &names, applied)?;
+    print_ignored(directory, &ignored);
     if matches!(resume, Resume::At(_))
         && records.iter().all(|record| record.state == State::Applied)
     {
@@ -197,6 +208,21 @@ fn announce(file: &Migration) {
     ));
 }
 
+/// Names the entries of the directory that are no migrations.
+fn print_ignored(directory: &Path, names: &[&str]) {
+    let (shown, rest) = names.split_at(names.len().min(MIGRATION_IGNORED_NAMES_MAX));
+    if shown.is_empty() {
+        return;
+    }
+    let more = (!rest.is_empty()).then(|| format!(" and {} more", rest.len()));
+    terminal::progress(format_args!(
+        "ignored in {}, as directories, undo files or other than .sql: {}{}",
+        directory.display(),
+        shown.join(", "),
+        more.unwrap_or_default()
+    ));
+}
+
 /// Names the files without a record, and the records without a file.
 fn print_leftovers(files: &[Migration], records: &[Record]) {
     for file in files.iter().filter(|file| file.is_empty()) {
@@ -220,36 +246,4 @@ pub async fn count_applied(client: &Client) -> Result<usize, CliError> {
         .iter()
         .filter(|record| record.state == State::Applied)
         .count())
-}
-
-/// Runs a file as one transaction, unless the database has been seeded before.
-pub async fn seed(client: &Client, path: &Path) -> Result<(), CliError> {
-    const SEEDS: &str = "\
-        CREATE NAMESPACE IF NOT EXISTS duet;
-        CREATE TABLE IF NOT EXISTS duet.seeds (name TEXT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA');
-        SELECT name FROM duet.seeds";
-    let seeds = retry::send(client, SEEDS, Retries::Short).await?;
-    if seeds
-        .results
-        .last()
-        .is_some_and(|result| result.row_count > 0)
-    {
-        return Ok(());
-    }
-    let file = Migration::read(path)?;
-    if !file.is_transaction {
-        let path = path.display();
-        return Err(CliError::Migration(format!(
-            "{path}: a seed is always one transaction"
-        )));
-    }
-    if !file.is_empty() {
-        let record = format!("INSERT INTO duet.seeds VALUES ({})", literal(&file.name));
-        let sent = Request::transaction(&file, &record)
-            .send(client, Retries::Short, None)
-            .await;
-        sent.map_err(|failure| failure.error)?;
-        announce(&file);
-    }
-    Ok(())
 }

@@ -1,16 +1,18 @@
 //! Combines the statements of a file with those that record it, and finds errors in the file again.
 //!
 //! A file is always one request. The server then checks its syntax before anything runs, stops at
-//! the first error, and refuses to drop a column that a file has copied for only one user.
+//! the first error, and refuses to drop a column with values that the file's copy has missed.
 
 use client::api::SqlResponse;
 use client::{Client, ErrorCode};
+use types::copies::WAY_TO_REWRITE;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 
-use super::copies;
 use super::files::{Migration, NO_TRANSACTION};
 use super::retry::{self, Retries};
+use super::{copies, progress};
 use crate::cli::error::CliError;
+use crate::cli::sql::copies::Script;
 use crate::cli::sql::statements::Statement;
 use crate::cli::terminal;
 
@@ -105,22 +107,32 @@ impl<'a> Request<'a> {
             error,
             is_certain: true,
         })?;
-        let mut all = earlier.clone();
-        let answer = retry::send_after(client, &self.text, retries, &mut all).await;
+        let mut script = Script {
+            name: Some(self.file.script_name()),
+            copies: earlier.clone(),
+        };
+        let answer = tokio::select! {
+            answer = retry::send_after(client, &self.text, retries, &mut script) => answer,
+            never = progress::show(client, self.file) => match never {},
+        };
         let answer = answer.map_err(|error| {
             let may_be_earlier = !earlier.is_empty()
                 && matches!(&error, client::Error::Refused(refused)
                     if refused.sqlstate.as_deref() == Some(WRONG_STATE));
+            let advice = match error.code() {
+                Some(ErrorCode::WriteConflict) => Some(WAY_TO_REWRITE),
+                _ => may_be_earlier.then_some(copies::ADVICE),
+            };
             let (is_certain, error) = (!error.maybe_applied(), self.locate(error));
-            let error = match may_be_earlier {
-                true => CliError::Migration(format!("{error}\n{}", copies::ADVICE)),
-                false => error,
+            let error = match advice {
+                Some(advice) => CliError::Migration(format!("{error}\n{advice}")),
+                None => error,
             };
             Failure { error, is_certain }
         })?;
         self.print_notices(&answer);
         if let Some(run) = run
-            && let Err(error) = copies::store(client, run, &answer, (&earlier, all)).await
+            && let Err(error) = copies::store(client, run, &answer, (&earlier, script.copies)).await
         {
             let path = self.file.path.display();
             terminal::progress(format_args!(

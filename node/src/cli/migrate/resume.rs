@@ -74,16 +74,16 @@ fn completed(file: &Migration, record: &Record) -> Option<usize> {
 
 /// Returns an error message if the steps from `first` may drop data whose copy they skip.
 ///
-/// The server checks a plain copy only if the DROP is in the same request. A copy for every user is
-/// complete if it has succeeded in its present form.
+/// The server checks a plain copy only if the DROP is in the same request. It finds a copy for
+/// every user by its job, if that has run in its present form.
 fn unchecked_copy(file: &Migration, record: &Record, first: usize) -> Option<String> {
     let (skipped, rest) = file.statements.split_at(file.start_of(first));
     let succeeded = file.start_of(completed(file, record).unwrap_or(0));
     let drop = rest.iter().find(|statement| may_drop(statement))?;
     let (at, copy) = skipped.iter().enumerate().find(|(at, statement)| {
-        let is_for_all = statement.starts_with(&["EXECUTE"])
-            && statement.words.get(2).is_some_and(|word| word == "EVERY");
-        may_copy(statement) && !(is_for_all && *at < succeeded)
+        // A copy between BEGIN and COMMIT has no job.
+        let has_job = statement.is_for_every_user() && file.steps.contains(&(*at..*at + 1));
+        may_copy(statement) && !(has_job && *at < succeeded)
     })?;
     let step = file.steps.iter().take_while(|step| step.end <= at).count();
     Some(format!(

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use client::api::SqlResponse;
 use client::{Client, ErrorCode, RequestOptions, UnknownCause};
-use types::copies::Copied;
 use ulid::Ulid;
 
 use crate::cli::error::is_temporary;
-use crate::cli::sql::copies;
-use crate::limits::{MIGRATION_ATTEMPTS_MAX, MIGRATION_REQUEST_MAX_MS};
+use crate::cli::sql::copies::{self, Script};
+use crate::cli::terminal;
+use crate::limits::{MIGRATION_ATTEMPTS_MAX, MIGRATION_CONFLICTS_MAX, MIGRATION_REQUEST_MAX_MS};
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -30,23 +30,23 @@ pub async fn send(
     sql: &str,
     retries: Retries,
 ) -> Result<SqlResponse, client::Error> {
-    send_after(client, sql, retries, &mut Vec::new()).await
+    send_after(client, sql, retries, &mut Script::default()).await
 }
 
-/// Same as [`send`] for statements that follow these copies. Adds their own.
+/// Same as [`send`] for statements of a script, to which it adds their copies.
 pub async fn send_after(
     client: &Client,
     sql: &str,
     retries: Retries,
-    copied: &mut Vec<Copied>,
+    script: &mut Script,
 ) -> Result<SqlResponse, client::Error> {
     let options = RequestOptions::idempotent(Ulid::generate().to_string());
     let options = options.timeout(Duration::from_millis(MIGRATION_REQUEST_MAX_MS));
-    let (mut attempts, mut unknown) = (0, None);
+    let (mut attempts, mut conflicts, mut unknown) = (0, 0, None);
     loop {
         // PostgreSQL's tools begin in this namespace too.
         let namespace = Some("public".to_owned());
-        let error = match copies::execute(client, sql, namespace, &options, copied).await {
+        let error = match copies::execute(client, sql, namespace, &options, script).await {
             Ok(answer) => return Ok(answer),
             // The server knows that a job has failed, even if it has committed for some owners.
             Err(client::Error::Unknown(UnknownCause::Server(error))) if error.status == 400 => {
@@ -57,9 +57,16 @@ pub async fn send_after(
         };
         attempts += 1;
         let is_late = error.code() == Some(ErrorCode::DeadlineExceeded);
-        if attempts == MIGRATION_ATTEMPTS_MAX || (is_late && retries == Retries::Short) {
+        conflicts += u32::from(error.code() == Some(ErrorCode::WriteConflict));
+        if attempts == MIGRATION_ATTEMPTS_MAX
+            || conflicts == MIGRATION_CONFLICTS_MAX
+            || (is_late && retries == Retries::Short)
+        {
             // A later refusal does not tell whether an earlier attempt took effect.
             return Err(unknown.unwrap_or(error));
+        }
+        if script.name.is_some() {
+            terminal::progress(format_args!("trying again after: {error}"));
         }
         if error.maybe_applied() {
             unknown = Some(error);

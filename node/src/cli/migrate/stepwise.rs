@@ -12,6 +12,7 @@ use super::history::{self, Record, State, literal};
 use super::request::Request;
 use super::retry::{self, Retries};
 use crate::cli::error::CliError;
+use crate::cli::sql::statements::Statement;
 use crate::cli::terminal;
 use crate::limits::MIGRATION_SILENCE_MAX_MS;
 
@@ -32,7 +33,7 @@ pub async fn apply(
     let mut request = Request::new(file);
     request.add_own(claim);
     let skipped = file.statements[..file.start_of(first)].iter();
-    request.add(skipped.filter(|statement| statement.starts_with(&["USE"])));
+    request.add(skipped.filter(|statement| lasts(statement)));
     // This fails, and ends the request, if another run has taken over.
     let update = format!("UPDATE duet.migrations SET {}", pass_on(run, run));
     for (at, step) in file.steps.iter().enumerate().skip(first) {
@@ -69,6 +70,13 @@ pub async fn apply(
         let _ = retry::send(client, &sql, Retries::Short).await;
     }
     Err(failure.error)
+}
+
+/// Returns true for a statement that chooses the namespace or a timeout of the later ones.
+fn lasts(statement: &Statement) -> bool {
+    let is_timeout = |word: &String| word.ends_with("_TIMEOUT");
+    statement.starts_with(&["USE"])
+        || (statement.starts_with(&["SET", "RESET"]) && statement.words.iter().any(is_timeout))
 }
 
 /// Returns an assignment that gives a record to the run `to`. It violates NOT NULL unless the

@@ -38,6 +38,7 @@ const KEYWORDS: &[&str] = &[
     "BIGSERIAL",
     "BOOLEAN",
     "CANCEL",
+    "CANCEL TASK",
     "CHECK",
     "CLEAR TOPIC",
     "COMMIT",

@@ -1,10 +1,19 @@
 //! Carries what a script has copied from one request to the next, so that the server can refuse a
-//! DROP that would lose the rows of other owners.
+//! DROP that would lose values.
 
 use client::api::SqlResponse;
 use client::{Client, RequestOptions};
 use serde::Deserialize;
 use types::copies::{Copied, remember};
+
+/// What the requests of one session or file share.
+#[derive(Default)]
+pub struct Script {
+    /// The name by which the server finds the jobs of earlier requests.
+    pub name: Option<String>,
+    /// What these requests have copied out of USER tables.
+    pub copies: Vec<Copied>,
+}
 
 /// A response, and the `copies` of its results.
 #[derive(Deserialize)]
@@ -32,15 +41,16 @@ pub async fn execute(
     text: &str,
     namespace_id: Option<String>,
     options: &RequestOptions,
-    copies: &mut Vec<Copied>,
+    script: &mut Script,
 ) -> Result<SqlResponse, client::Error> {
     let request = wire::sql::SqlRequest {
         sql: Some(text.to_owned()),
         namespace_id,
-        copies: copies.clone(),
+        copies: script.copies.clone(),
+        script: (script.name.clone()).map(|name| serde_json::Value::from(name).into()),
         ..Default::default()
     };
     let Response(response, new) = client.execute_json(&request, options).await?.body;
-    remember(copies, &new);
+    remember(&mut script.copies, &new);
     Ok(response)
 }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use client::api::{SqlRequest, SqlResponse};
 use client::{Answer, Client, RequestOptions};
 use encoding_rs::Encoding;
-use types::copies::Copied;
 
 use super::commands::{Command, Expanded, HELP};
 use super::pager::{self, Screen};
@@ -58,8 +57,8 @@ pub struct Session {
     timing: bool,
     /// The last statement, for commands that repeat or edit it.
     last: String,
-    /// What the statements have copied out of USER tables. The server checks a DROP against it.
-    copies: Vec<Copied>,
+    /// The server checks a DROP against what the earlier statements have copied.
+    script: copies::Script,
 }
 
 impl Session {
@@ -75,7 +74,10 @@ impl Session {
             expanded: Expanded::Off,
             timing: false,
             last: String::new(),
-            copies: Vec::new(),
+            script: copies::Script {
+                name: Some(ulid::Ulid::generate().to_string()),
+                copies: Vec::new(),
+            },
         }
     }
 
@@ -166,7 +168,7 @@ impl Session {
         let began = Instant::now();
         let (client, namespace) = (&self.client, self.namespace.clone());
         let options = RequestOptions::default();
-        let sent = copies::execute(client, &request.text, namespace, &options, &mut self.copies);
+        let sent = copies::execute(client, &request.text, namespace, &options, &mut self.script);
         let answer = sent.await;
         let answer = answer.map_err(|error| CliError::statement(error, &request.text))?;
         let took = began.elapsed();

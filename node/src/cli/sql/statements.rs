@@ -24,6 +24,11 @@ impl Statement {
         first.is_some_and(|word| keywords.contains(&word.as_str()))
     }
 
+    /// Returns true for EXECUTE AS EVERY USER.
+    pub fn is_for_every_user(&self) -> bool {
+        self.starts_with(&["EXECUTE"]) && self.words.get(2).is_some_and(|word| word == "EVERY")
+    }
+
     /// Returns true if the statement begins a transaction.
     pub fn begins(&self) -> bool {
         self.starts_with(&["BEGIN", "START"])

@@ -28,6 +28,10 @@ pub(super) struct Owner {
     ending: Arc<Notify>,
     /// Its latest request.
     request: Canceller,
+    /// The time at which its current request began.
+    busy_since: Option<Instant>,
+    /// The duration of its earlier requests.
+    busy_for: Duration,
 }
 
 impl Owner {
@@ -37,7 +41,24 @@ impl Owner {
             is_ended: false,
             ending,
             request: Canceller::default(),
+            busy_since: None,
+            busy_for: Duration::ZERO,
         }
+    }
+
+    /// Returns the time by which writers measure their wait for the owner. For a `dba`, it stops
+    /// during requests, so that a migration keeps its locks for as long as it works.
+    pub(super) fn clock(&self, now: Instant) -> Instant {
+        match self.role >= Role::Dba {
+            true => self.busy_since.unwrap_or(now) - self.busy_for,
+            false => now,
+        }
+    }
+
+    /// Notes the end of a request.
+    pub(super) fn become_idle(&mut self) {
+        let since = self.busy_since.take();
+        self.busy_for += since.map_or(Duration::ZERO, |since| since.elapsed());
     }
 }
 
@@ -70,6 +91,7 @@ impl Locks {
         let mut table = self.table.lock();
         table.owners.get_mut(owner).is_none_or(|owner| {
             owner.request = request;
+            owner.busy_since.get_or_insert_with(Instant::now);
             !owner.is_ended
         })
     }

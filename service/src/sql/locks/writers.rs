@@ -37,6 +37,8 @@ pub struct Written {
     tables: Vec<TableId>,
     /// The storage ids of the tables to which nobody else may write.
     pub whole_tables: Vec<TableId>,
+    /// See [`sql::Plan::turns`].
+    pub turns: Vec<(Vec<u8>, bool)>,
 }
 
 /// A write that is proposed without locks.
@@ -89,6 +91,28 @@ impl Written {
         }
     }
 
+    /// Returns the needs of a write that only waits for these whole tables.
+    pub fn of_tables(whole_tables: Vec<TableId>) -> Written {
+        Written {
+            whole_tables,
+            ..Written::default()
+        }
+    }
+
+    /// Returns the needs of a write that only waits for this key.
+    pub fn of_key(key: Bytes) -> Written {
+        Written {
+            tables: rows::storage_id(&key).into_iter().collect(),
+            keys: vec![key],
+            ..Written::default()
+        }
+    }
+
+    /// Returns the number of rows and unique keys that must be unchanged.
+    pub fn existing(&self) -> usize {
+        self.existing
+    }
+
     /// Leaves out the new rows if there are many, so that a load does not use up the locks of all.
     pub fn skip_many_new_rows(&mut self) {
         let new = self.keys.len() - self.existing;
@@ -112,8 +136,11 @@ impl Written {
             .keys
             .iter()
             .map(|key| (LockKey::Row(key.clone()), false));
+        let turns = self.turns.iter();
+        let turns = turns.map(|(name, is_shared)| (LockKey::Row(name.clone().into()), *is_shared));
         tables
             .chain(keys)
+            .chain(turns)
             .map(|(key, is_shared)| Wanted { key, is_shared })
     }
 
@@ -124,6 +151,11 @@ impl Written {
             is_shared: false,
         })
     }
+}
+
+/// Returns the storage id if a key is the prefix of all rows of a table.
+pub fn table_with_prefix(key: &[u8]) -> Option<TableId> {
+    rows::storage_id(key).filter(|table| rows::table_prefix(*table) == key)
 }
 
 /// Returns the time after which a statement that begins now waits for no other writer. Half of the
@@ -331,7 +363,14 @@ impl Table {
                 let is_compatible = holder.is_shared && wanted.is_shared;
                 !is_compatible && !client.is(&holder.owner)
             });
-            let ends = others.map(|holder| *holder.ignored_from.get_or_insert(now + WAIT_MAX));
+            let ends = others.map(|holder| {
+                let clock = self
+                    .owners
+                    .get(&holder.owner)
+                    .map_or(now, |of| of.clock(now));
+                let end = *holder.ignored_from.get_or_insert(clock + WAIT_MAX);
+                now + end.saturating_duration_since(clock)
+            });
             if let Some(until) = ends.max().filter(|until| now < *until)
                 && !self.closes_cycle(client, &wanted)
             {
@@ -391,10 +430,8 @@ mod tests {
     fn row(key: &'static str) -> Written {
         Written {
             keys: vec![key.into()],
-            existing: 0,
-            prefix: None,
             tables: vec![1],
-            whole_tables: Vec::new(),
+            ..Written::default()
         }
     }
 

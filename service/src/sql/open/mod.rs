@@ -384,6 +384,7 @@ impl Drop for Held {
     fn drop(&mut self) {
         if let Some(open) = &mut *self.0 {
             (open.used, open.is_unused) = (Instant::now(), false);
+            open.locks.become_idle();
         }
     }
 }

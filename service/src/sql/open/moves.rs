@@ -11,8 +11,9 @@ use std::time::Instant;
 use raft::apply::all_hold;
 use sql::statement::{AdvisoryLocks, Isolation};
 use sql::{Plan, RowLock, Statement};
-use types::command::Expectation;
+use types::command::{Expectation, ExpectationKind};
 use types::limits::STATEMENT_INLINE_STEPS;
+use types::schema::Role;
 use types::{Error, ErrorCode, Result};
 
 use super::OpenTransaction;
@@ -23,7 +24,7 @@ use crate::limits::STATEMENT_MOVES_MAX;
 use crate::sql::advisory;
 use crate::sql::context::StatementResult;
 use crate::sql::evaluate::{Evaluated, Evaluation};
-use crate::sql::locks::{Written, writer_deadline};
+use crate::sql::locks::{Written, table_with_prefix, writer_deadline};
 use crate::sql::planning::StatementSession;
 
 fn conflict() -> Error {
@@ -164,6 +165,14 @@ impl InTransaction<'_, '_> {
         let mut written = Written::of(&plan.expectations, &plan.commands, locked);
         written.whole_tables = service.checked(open.changes.whole_tables(Some(plan)))?;
         written.whole_tables.extend(&plan.locked_tables);
+        written.turns.clone_from(&plan.turns);
+        if self.cx.role() >= Role::Dba {
+            // A new index or constraint holds only for the rows that its statement has read.
+            let read = plan.expectations.iter();
+            let read = read.filter(|of| of.kind() == ExpectationKind::PrefixUnchanged);
+            let tables = read.filter_map(|of| table_with_prefix(&of.key));
+            written.whole_tables.extend(tables);
+        }
         if open.changes.spilled().is_some() {
             written.skip_many_new_rows();
         }

@@ -14,7 +14,7 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
-use crate::limits::REQUEST_COPIES_MAX;
+use crate::limits::{REQUEST_COPIES_MAX, SCRIPT_MAX_BYTES};
 use crate::sql::trees::Trees;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
@@ -39,6 +39,8 @@ pub struct BoundStatement {
     pub next_ids: [Option<String>; 2],
     /// What the client's earlier requests have copied.
     pub copies: Vec<Copied>,
+    /// The name that the requests of one session or file share.
+    pub script: Option<String>,
     /// True if these messages come with the types of their columns.
     pub next_has_types: bool,
 }
@@ -149,8 +151,19 @@ impl BoundStatement {
         };
         let mut copies = Vec::new();
         remember(&mut copies, &request.copies);
+        // Releases have ignored this field, whatever its type was.
+        let script: Option<String> = request
+            .script
+            .and_then(|of| serde_json::from_str(of.json()).ok());
+        if script
+            .as_ref()
+            .is_some_and(|of| of.len() > SCRIPT_MAX_BYTES)
+        {
+            return wrong(format!("script can have at most {SCRIPT_MAX_BYTES} bytes"));
+        }
         Ok(BoundStatement {
             copies,
+            script,
             next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
             next_has_types: match request.column_types.filter(|_| request.next.is_some()) {
                 Some(given) => wants_types(&given)?,
@@ -188,6 +201,7 @@ impl BoundStatement {
         SqlRequest {
             param_types: types,
             copies: self.copies.clone(),
+            script: self.script.clone().map(|of| Json::from(of).into()),
             namespace_id: self.namespace.clone(),
             sql: Some(self.text.clone()),
             params: Some(values.into_iter().map(Into::into).collect()),

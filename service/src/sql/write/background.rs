@@ -14,9 +14,9 @@ impl Committer<'_, '_> {
     /// Waits for the background job that must end before `unit` can be planned. Returns false if
     /// there is none. `view` is the state that the unit was planned on.
     pub(super) async fn wait_for_job(
-        &self,
+        &mut self,
         unit: &Unit<'_>,
-        (view, planned): (&View, &Result<Planned, Unplanned>),
+        (view, planned): (&View, &mut Result<Planned, Unplanned>),
         last: usize,
         turn: &mut Option<Turn<'_>>,
     ) -> Result<bool> {
@@ -45,8 +45,15 @@ impl Committer<'_, '_> {
         let Some(job) = own.or(other) else {
             return Ok(false);
         };
-        // Release the turn: writers that wait for the same contended key need not wait for the job.
-        *turn = None;
+        // Release the turn and the locks: other writers need not wait for the job.
+        (*turn, self.write_locks) = (None, None);
+        self.escalation.tables.clear();
+        // CREATE INDEX IF NOT EXISTS has found its index, or else waits for a rewrite.
+        if let (None, [Statement::CreateIndex(_)], Ok(planned)) = (own, unit.statements, planned)
+            && Box::pin(self.leaves_to(job, &mut planned.results)).await?
+        {
+            return Ok(false);
+        }
         let ended = jobs
             .wait_for_end(job, own.is_some(), &self.cx.call.deadline)
             .await;
@@ -58,6 +65,19 @@ impl Committer<'_, '_> {
             Some(found) => jobs::partial_failure(&found.record).map_or(Ok(true), Err),
             None => Ok(true),
         }
+    }
+
+    /// Waits if a job fills an index of texts or vectors. Returns true and adds a notice if it
+    /// outlasts the request, which then succeeds, because searches work without the index.
+    pub(super) async fn leaves_to(&self, job: JobId, results: &mut [ResultSet]) -> Result<bool> {
+        let jobs = &self.cx.service.jobs;
+        let is_left = Box::pin(jobs.fills_for_long(job, &self.cx.call.deadline)).await?;
+        if let Some(result) = results.last_mut().filter(|_| is_left) {
+            let notice =
+                format!("job {job} is still filling the index; system.jobs shows the result");
+            result.notices.push(notice);
+        }
+        Ok(is_left)
     }
 
     /// Waits for a job that was just started. Returns the log index at which it ended, and the

@@ -4,6 +4,7 @@
 //! each disturbs other writers more: rounds without the lock, rounds with it, and the job.
 
 use sql::Round;
+use types::ids::TableId;
 use types::{Error, ErrorCode, Feature, Result, SqlState};
 
 use super::changes::UnitChanges;
@@ -17,20 +18,25 @@ use crate::sql::rounds;
 pub(super) enum Need {
     /// The unit must lock the rows with this prefix.
     Lock(Vec<u8>),
+    /// The unit must lock the tables with these storage ids.
+    Tables(Vec<TableId>),
     /// The statement must run as a background job.
     Job,
 }
 
 impl Committer<'_, '_> {
-    /// Plans the statement `at` from its `first` round on. Returns the last round, or the reason to
-    /// discard `changes` and plan again.
+    /// Plans the statement `at` from its `first` round on, which needs these whole `tables`.
+    /// Returns the last round, or the reason to discard `changes` and plan again.
     pub(super) async fn plan_rounds(
         &self,
         (unit, at): (&Unit<'_>, usize),
-        first: Round,
+        (first, tables): (Round, Vec<TableId>),
         session: StatementSession,
         changes: &mut UnitChanges<'_>,
     ) -> Result<Result<Evaluated, Need>> {
+        if unit.commits && tables.iter().any(|of| !self.escalation.tables.contains(of)) {
+            return Ok(Err(Need::Tables(tables)));
+        }
         let replaces_job = first.replaces_job;
         let version = self.cx.service.consensus.raft().common_apply_version();
         if replaces_job && (self.conflicts > 1 || version < Some(Feature::Staging.version())) {
@@ -53,6 +59,7 @@ impl Committer<'_, '_> {
     pub(super) async fn provide(&mut self, need: Need) -> Result<()> {
         match need {
             Need::Lock(prefix) => self.lock_prefix(prefix).await?,
+            Need::Tables(tables) => self.lock_tables(tables).await,
             Need::Job => self.wants_job = true,
         }
         Ok(())

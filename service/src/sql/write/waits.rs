@@ -30,6 +30,7 @@ impl Committer<'_, '_> {
         turn: &mut Option<Turn<'_>>,
     ) -> (bool, Option<InFlight>) {
         let service = self.cx.service;
+        self.escalation.note(&written);
         if self.write_locks.is_none() {
             let client = self.client();
             written = match service.locks.register(&client, written) {
@@ -50,7 +51,7 @@ impl Committer<'_, '_> {
 
     /// Makes the unit an owner of locks, unless it is one. Returns its client, its locks, and the
     /// time after which it waits for no other writer.
-    fn locks_of_unit(&mut self) -> (Client, &OwnedLocks, Instant) {
+    pub(super) fn locks_of_unit(&mut self) -> (Client, &OwnedLocks, Instant) {
         let (mut client, known) = (self.client(), self.write_locks.take());
         let locks = known.unwrap_or_else(|| (self.cx.new_owner(), writer_deadline(self.cx.call)));
         let (own, deadline) = &*self.write_locks.insert(locks);

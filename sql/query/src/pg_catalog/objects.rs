@@ -154,6 +154,7 @@ impl PgCatalog {
             rounds: None,
             step: None,
             copies: &[],
+            script: None,
             types: None,
             temporary: self.temporary.as_ref(),
         }

@@ -13,7 +13,7 @@ use sql_syntax::visitors::has_subquery;
 use sqlparser::ast;
 use storage::keys::rows;
 use storage::{KeyRange, Snapshot};
-use types::limits::{ROWS_PER_STATEMENT_MAX, ROWS_PER_STATEMENT_MAX_BYTES};
+use types::limits::ROWS_PER_STATEMENT_MAX_BYTES;
 use types::schema::Table;
 use types::value::Value;
 use types::{Error, ErrorCode};
@@ -60,7 +60,7 @@ impl QueryEngine {
     /// Returns the rows that a statement affects, in key order.
     ///
     /// # Errors
-    /// `VALUE_TOO_LARGE` if there are more than [`ROWS_PER_STATEMENT_MAX`] rows or
+    /// `VALUE_TOO_LARGE` if there are more than [`sql_catalog::statement_rows_max`] rows or
     /// [`ROWS_PER_STATEMENT_MAX_BYTES`]. Also the errors of [`QueryEngine::compile`] and
     /// [`CompiledExpr::eval`].
     pub async fn matching_rows(
@@ -255,8 +255,8 @@ impl MatchedRows {
     }
 
     fn add(&mut self, mut row: StoredRow) -> types::Result<()> {
-        if self.rows.len() == ROWS_PER_STATEMENT_MAX {
-            return Err(too_many_rows(format!("{ROWS_PER_STATEMENT_MAX} rows")));
+        if self.rows.len() == sql_catalog::statement_rows_max() {
+            return Err(too_many_rows(format!("{} rows", self.rows.len())));
         }
         if self.keep == Keep::Keys {
             (row.row, row.values) = (Vec::new(), Vec::new());

@@ -15,7 +15,6 @@ use sql_query::params;
 use sql_syntax::statement::{EveryUser, Statement};
 use storage::Snapshot;
 use types::command::Command;
-use types::copies::Owners;
 use types::schema::{Role, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
@@ -217,7 +216,7 @@ impl Task<'_> {
         }
         let (context, statement) = (self.context, &self.every.statement);
         let title = format!("{KIND} ({} {})", statement.kind(), names(self.every));
-        let copies = copies::made_by(context, statement, &Owners::All)?;
+        let copies = copies::made_for_all(context, self.every)?;
         job::start(context, self.every, &self.tables, title, copies)
     }
 
@@ -245,7 +244,7 @@ impl Task<'_> {
             Part::Unfinished(plan) => plan,
             Part::Finished(plan, progress) if self.next_owner(&progress.after)?.is_none() => Plan {
                 answer: answer(statement.tag(), &progress),
-                copies: copies::made_by(context, statement, &Owners::All)?,
+                copies: copies::made_for_all(context, self.every)?,
                 ..plan
             },
             // The plan that asks for the first round has no changes.

@@ -1,4 +1,5 @@
-//! Refuses to drop a column or a table of which the session has copied only its caller's part.
+//! Refuses to drop a column or a table with values that the session's copy of it has missed: those
+//! of other owners, of owners for whom it has failed, and those that were written after it.
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -14,11 +15,13 @@ use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read};
 use types::SqlState;
 use types::command::CommandKind;
-use types::copies::{Copied, Owners};
+use types::copies::{AT_COMMIT, Copied, Owners, WAY_TO_REWRITE, remember};
 use types::job::JobWork;
 use types::schema::Table;
 
+use super::repetition::Repetition;
 use crate::plan::context::Context;
+use crate::plan::coverage;
 use crate::plan::draft::Plan;
 use crate::plan::owners::next_owner;
 use crate::plan::transaction::reshaped::decode;
@@ -118,65 +121,148 @@ fn target(
     Ok(stays.then_some((found.record, column)))
 }
 
+/// The end of each refusal.
+const TO_DISCARD: &str = "To discard these values, send the DROP alone in a new session or file";
+
 /// Checks the columns and tables that a plan drops against the copies of the session and of jobs.
-pub(super) fn check(context: &Context<'_>, statement: &Statement, plan: &mut Plan) -> Result<()> {
+pub(super) async fn check(
+    context: &Context<'_>,
+    statement: &Statement,
+    plan: &mut Plan,
+) -> Result<()> {
     let losses = losses(context, statement, plan)?;
     if !losses.iter().any(|of| of.table.kind.has_owner()) {
         return Ok(());
     }
-    let jobs = (context.catalog()).all_jobs(&context.unexpected(Reason::Search))?;
+    let copies = copies_before(context, &losses)?;
     for loss in &losses {
-        for job in jobs
-            .iter()
-            .map(|of| &of.record)
-            .filter(|job| job.is_running())
-        {
-            let JobWork::EveryUser(work) = &job.work else {
+        for (at, copy) in copies.iter().enumerate() {
+            if !loss.is_saved_by(copy) || is_replaced(loss, copy, &copies[at + 1..]) {
+                continue;
+            }
+            let Some((into, assigned)) = target(context, copy, &losses)? else {
                 continue;
             };
-            for copy in work.copies.iter().filter(|of| loss.is_saved_by(of)) {
-                if target(context, copy, &losses)?.is_some() {
-                    let reason = format!("job {} in system.jobs is still copying it", job.id);
-                    return Err(loss.refusal(&reason).into());
+            let target = (&*into, assigned);
+            let is_complete = match (&copy.owners, copy.covers) {
+                (Owners::Caller(caller), _) => {
+                    check_owners(context, (loss, &copies), (copy, caller), target).await?
                 }
-            }
-        }
-        for copy in context
-            .session
-            .copies
-            .iter()
-            .filter(|of| loss.is_saved_by(of))
-        {
-            if let Owners::Caller(caller) = &copy.owners
-                && let Some(target) = target(context, copy, &losses)?
-            {
-                check_owners(context, loss, (copy, caller), target)?;
-                let unchanged = table_unchanged(context.snapshot(), loss.table.storage_id())?;
-                plan.expectations.push(unchanged);
-            }
+                (_, Some(since)) => {
+                    if coverage::if_unwritten(context, copy.table, since)?.is_none() {
+                        check_writes(context, loss, copy, target).await?;
+                    }
+                    true
+                }
+                (_, None) => continue,
+            };
+            let id = loss.table.storage_id();
+            plan.expectations
+                .push(table_unchanged(context.snapshot(), id)?);
+            plan.locked_tables.push(id);
+            // The copy cannot be repeated for the next DROP, because its column will be gone.
+            plan.copies.extend(is_complete.then(|| Copied {
+                owners: Owners::All,
+                covers: Some(AT_COMMIT),
+                ..copy.clone()
+            }));
         }
     }
     Ok(())
 }
 
-/// Checks that the session has repeated a plain copy for all who would lose something. `into` and
-/// `assigned` are its [`target`].
-fn check_owners(
+/// Returns true if a `later` UPDATE for all owners corrects such a copy, because it fills the same
+/// column from the loss. One that selects its rows by another column may only be the next part.
+fn is_replaced(loss: &Loss, copy: &Copied, later: &[Copied]) -> bool {
+    let selects = |of: &Copied| {
+        let mut all = later.iter();
+        all.any(|other| other.is_condition && other.statement == of.statement)
+    };
+    let replaces = |of: &Copied| {
+        (of.into, &of.assigned) == (copy.into, &copy.assigned)
+            && of.covers.is_some()
+            && of.statement != copy.statement
+            && loss.is_saved_by(of)
+            && !selects(of)
+    };
+    copy.covers.is_some() && copy.assigned.is_some() && later.iter().any(replaces)
+}
+
+/// Returns the copies of the session, with those of its jobs whose results it has not received.
+///
+/// # Errors
+/// If any job is still copying one of the losses.
+fn copies_before(context: &Context<'_>, losses: &[Loss]) -> Result<Vec<Copied>> {
+    let (session, mut copies) = (&context.session, Vec::new());
+    let jobs = (context.catalog()).all_jobs(&context.unexpected(Reason::Search))?;
+    for job in jobs.iter().map(|of| &of.record) {
+        let JobWork::EveryUser(work) = &job.work else {
+            continue;
+        };
+        if !job.is_running() {
+            let is_own = session.script.is_some() && work.script.as_deref() == session.script;
+            remember(&mut copies, work.copies.iter().filter(|_| is_own));
+            continue;
+        }
+        for copy in &work.copies {
+            if let Some(loss) = losses.iter().find(|loss| loss.is_saved_by(copy))
+                && target(context, copy, losses)?.is_some()
+            {
+                let reason = format!("job {} in system.jobs is still copying it", job.id);
+                return Err(loss.refusal(&reason).into());
+            }
+        }
+    }
+    remember(&mut copies, session.copies);
+    Ok(copies)
+}
+
+/// Checks a copy for all owners that has failed, or beside which another client has written.
+async fn check_writes(
     context: &Context<'_>,
     loss: &Loss,
-    (plain, caller): (&Copied, &str),
-    (into, assigned): (Arc<Table>, Option<usize>),
+    copy: &Copied,
+    target: (&Table, Option<usize>),
 ) -> Result<()> {
+    let repetition = Repetition::of(context, copy, target)?;
+    let mut after = String::new();
+    while let Some(owner) = next_owner(context.snapshot(), slice::from_ref(&loss.table), &after)? {
+        let problem = match &repetition {
+            None => Some("it cannot be repeated".to_owned()),
+            Some(repetition) => (repetition.differs_for(&owner).await?)
+                .then(|| format!("repeating it would fail or change a row of \"{owner}\"")),
+        };
+        if let Some(problem) = problem {
+            let reason = format!(
+                "its copy by EXECUTE AS EVERY USER has failed, or the table was written since the \
+                 copy began, and {problem}. Copy again and DROP in one transaction. \
+                 {WAY_TO_REWRITE}. {TO_DISCARD}"
+            );
+            return Err(loss.refusal(&reason).into());
+        }
+        after = owner;
+    }
+    Ok(())
+}
+
+/// Checks that no other owner loses a value which a plain copy has skipped. Returns true if its
+/// repetition has shown that it is complete for all of them.
+async fn check_owners(
+    context: &Context<'_>,
+    (loss, copies): (&Loss, &[Copied]),
+    (plain, caller): (&Copied, &str),
+    (into, assigned): (&Table, Option<usize>),
+) -> Result<bool> {
     let repeats = |other: &&Copied| {
-        let column = (other.assigned.as_ref()).and_then(|of| of.position(&into));
+        let column = (other.assigned.as_ref()).and_then(|of| of.position(into));
         loss.is_saved_by(other)
             && (other.into, column) == (into.id, assigned)
             && (plain.is_condition || !other.is_condition)
     };
     let mut saved = vec![caller];
-    for other in context.session.copies.iter().filter(repeats) {
+    for other in copies.iter().filter(repeats) {
         match &other.owners {
-            Owners::All => return Ok(()),
+            Owners::All => return Ok(false),
             Owners::Named(names) => saved.extend(names.iter().map(String::as_str)),
             Owners::Caller(_) => {}
         }
@@ -187,19 +273,27 @@ fn check_owners(
         loss.column.is_none_or(|at| !row.values[at].is_null())
             && filled.is_none_or(|at| row.values[at].is_null())
     };
-    let (read, mut after) = (context.snapshot(), String::new());
-    while let Some(owner) = next_owner(read, slice::from_ref(&loss.table), &after)? {
-        if !saved.contains(&owner.as_str()) && has_row(read, &loss.table, &owner, is_lost)? {
+    let repetition = Repetition::of(context, plain, (into, assigned))?;
+    let mut after = String::new();
+    let mut is_complete = repetition.is_some();
+    while let Some(owner) = next_owner(context.snapshot(), slice::from_ref(&loss.table), &after)? {
+        let is_copied = match &repetition {
+            _ if saved.contains(&owner.as_str()) => true,
+            Some(repetition) => !repetition.differs_for(&owner).await?,
+            None => false,
+        };
+        if !is_copied && has_row(context.snapshot(), &loss.table, &owner, is_lost)? {
             let reason = format!(
                 "an earlier statement has copied only the rows of \"{caller}\", and not those of \
                  other owners such as \"{owner}\"; run that statement as EXECUTE AS EVERY USER \
-                 (…). To discard their data, send the DROP alone in a new session"
+                 (…). {TO_DISCARD}"
             );
             return Err(loss.refusal(&reason).into());
         }
+        is_complete &= is_copied;
         after = owner;
     }
-    Ok(())
+    Ok(is_complete)
 }
 
 fn has_row(

@@ -14,14 +14,15 @@ use sql_catalog::session::Param;
 use sql_functions::time_zone;
 use sql_syntax::statement;
 use storage::Read;
-use types::copies::{Copied, NamedColumn};
-use types::ids::{JobId, TableId, WallTimeUs};
+use types::copies::{Copied, NamedColumn, remember};
+use types::ids::{JobId, LogIndex, TableId, WallTimeUs};
 use types::job::{EveryUser, Job, JobState, JobWork};
 use types::schema::Table;
 use types::{Error, ErrorCode, Feature, SqlState, row};
 
 use crate::limits::{EVERY_USER_FAILURES_MAX, EVERY_USER_MAX_BYTES, RAISE_MAX_BYTES};
 use crate::plan::context::{Context, Planner};
+use crate::plan::coverage;
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::owners::next_owner;
@@ -53,15 +54,18 @@ pub(in crate::plan) fn start(
     title: String,
     copies: Vec<Copied>,
 ) -> Result<Plan> {
-    let (session, params) = (&context.session, context.params);
-    let declared = |param: &Param| param.declared.as_deref().map(str::to_owned);
+    let (session, (params, param_types)) = (&context.session, encode_params(context.params));
+    let mut expectations = Vec::new();
+    let writes_to = |id| tables.iter().any(|table| table.storage_id() == id);
+    let mut all = coverage::extended(context, &mut expectations, writes_to)?;
+    remember(&mut all, &copies);
     let columns = |table: &Table| table.columns.iter().map(NamedColumn::of).collect();
     let work = EveryUser {
         // The text can end with a comment.
         text: format!("EXECUTE AS EVERY USER ({}\n)", every.text),
         tag: every.statement.tag().to_owned(),
-        params: row::encode(0, (0..).zip(params.iter().map(|param| &param.value))),
-        param_types: params.iter().map(declared).collect(),
+        params,
+        param_types,
         namespace: session.namespace.map(str::to_owned),
         search_path: session.search_path.to_vec(),
         settings: session
@@ -73,7 +77,8 @@ pub(in crate::plan) fn start(
             .iter()
             .map(|table| (table.id, columns(table)))
             .collect(),
-        copies,
+        copies: all,
+        script: session.script.map(str::to_owned),
         owners_done: 0,
         failed: Vec::new(),
         failure: None,
@@ -88,6 +93,7 @@ pub(in crate::plan) fn start(
     }
     let mut draft = Draft::default();
     draft.require(Feature::EveryUser);
+    draft.expect(expectations);
     // The job keeps the names of the columns, and must not start on a table that is gone.
     for table in tables {
         let found = context
@@ -105,8 +111,23 @@ pub(in crate::plan) fn start(
 /// # Errors
 /// `INTERNAL_ERROR` if the record is damaged.
 pub fn every_user_params(work: &EveryUser) -> types::Result<Vec<Param>> {
-    let mut params = super::rewrite::params(&work.params)?;
-    for (param, declared) in params.iter_mut().zip(&work.param_types) {
+    decode_params(&work.params, &work.param_types)
+}
+
+/// Returns parameters as the fields of a row, and the types that their client has declared.
+pub(in crate::plan) fn encode_params(params: &[Param]) -> (Vec<u8>, Vec<Option<String>>) {
+    let declared = |param: &Param| param.declared.as_deref().map(str::to_owned);
+    let values = row::encode(0, (0..).zip(params.iter().map(|param| &param.value)));
+    (values, params.iter().map(declared).collect())
+}
+
+/// Reads the result of [`encode_params`].
+pub(in crate::plan) fn decode_params(
+    values: &[u8],
+    types: &[Option<String>],
+) -> types::Result<Vec<Param>> {
+    let mut params = super::rewrite::params(values)?;
+    for (param, declared) in params.iter_mut().zip(types) {
         param.declared = declared.as_deref().map(Arc::from);
     }
     Ok(params)
@@ -165,13 +186,16 @@ pub(in crate::plan) fn advance(
     mut plan: Plan,
     progress: Progress,
 ) -> Result<Plan> {
+    let mut covered = Ok(Vec::new());
     let moved = moved(found, progress.after, context.session.now, |job| {
         job.rows_done = progress.changed;
         if let JobWork::EveryUser(work) = &mut job.work {
             work.owners_done = progress.done;
+            covered = coverage::extend_in_job(context, &mut work.copies, found.version.index);
         }
     })?;
     plan.expectations.extend(moved.expectations);
+    plan.expectations.extend(covered?);
     plan.commands.extend(moved.commands);
     plan.writes = true;
     Ok(plan)
@@ -248,8 +272,14 @@ impl Planner {
         Ok(tables.into_iter().collect())
     }
 
-    /// Returns the record of a job that has no further owner, or else `None`.
-    pub(super) fn ended(&self, read: &dyn Read, job: &Job, now: WallTimeUs) -> Result<Option<Job>> {
+    /// Returns the record of a job that has no further owner, or else `None`. `stepped` is the log
+    /// index of its last step.
+    pub(super) fn ended(
+        &self,
+        read: &dyn Read,
+        (job, stepped): (&Job, LogIndex),
+        now: WallTimeUs,
+    ) -> Result<Option<Job>> {
         if self.next_owner_of(read, job)?.is_some() {
             return Ok(None);
         }
@@ -267,6 +297,8 @@ impl Planner {
                 JobState::failed(&error)
             }
         };
+        let is_done = job.state == JobState::Done;
+        coverage::cover_until(&mut work.copies, if is_done { stepped } else { 0 });
         job.updated_at = now;
         Ok(Some(job))
     }

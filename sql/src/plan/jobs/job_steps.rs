@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::Found;
+use sql_catalog::catalog::{Catalog, Found};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::sequences::SequenceSession;
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone::TimeZone;
 use sql_query::{Chunk, ChunkSize, SystemReason, rows_from};
-use storage::Snapshot;
 use storage::keys::catalog as keys;
+use storage::{Read, Snapshot};
 use types::ids::{JobId, LogIndex, Version, WallTimeUs};
 use types::job::{Job, JobState, JobWork};
 use types::schema::{Role, Staleness, Table};
@@ -125,7 +125,7 @@ impl Planner {
             };
         }
         if let JobWork::EveryUser(_) = found.record.work {
-            return self.end_every_user(&lookups, &found.record, now);
+            return self.end_every_user(&lookups, &found, now);
         }
         let table = catalog.table_by_id(&**read, found.record.table_id)?;
         let sequences: Arc<SequenceSession> = Arc::default();
@@ -180,13 +180,7 @@ impl Planner {
         if let Some(table) = table
             && !job.is_running()
         {
-            let mut after = Table::clone(&table.record);
-            finish(&mut draft, &mut after, &job);
-            if matches!(job.work, JobWork::Rewrite(_)) && after.schedules_messages() {
-                repairs::revisit_schedules(&**read, &mut draft, after.id)?;
-            }
-            backfill::unlist((catalog, &**read), &mut draft, &table.record, &after)?;
-            draft.put(table.key, json(&after));
+            end_on((catalog, &**read), &mut draft, table, &job)?;
         }
         draft.job_step(&job, entries, Some(read_at));
         let mut plan = with_changes(draft.into_plan(Answer::done(""))?, sequences.finish(), None)?;
@@ -201,9 +195,10 @@ impl Planner {
     fn end_every_user(
         &self,
         lookups: &Arc<Lookups>,
-        job: &Job,
+        found: &Found<Job>,
         now: WallTimeUs,
     ) -> Result<Option<JobPlan>> {
+        let job = (&*found.record, found.version.index);
         let Some(job) = self.ended(&**lookups, job, now)? else {
             return Ok(None);
         };
@@ -399,6 +394,23 @@ fn check_constraint(
         next,
         ..StepResult::default()
     })
+}
+
+/// Adds the changes of the table with which a job ends.
+pub(super) fn end_on(
+    (catalog, read): (&Catalog, &dyn Read),
+    draft: &mut Draft,
+    table: Found<Table>,
+    job: &Job,
+) -> Result<()> {
+    let mut after = Table::clone(&table.record);
+    finish(draft, &mut after, job);
+    if matches!(job.work, JobWork::Rewrite(_)) && after.schedules_messages() {
+        repairs::revisit_schedules(read, draft, after.id)?;
+    }
+    backfill::unlist((catalog, read), draft, &table.record, &after)?;
+    draft.put(table.key, json(&after));
+    Ok(())
 }
 
 /// Removes the id of a job that has ended from the table's definition. Completes the job's change

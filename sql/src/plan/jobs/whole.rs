@@ -1,12 +1,13 @@
 //! Reads all rows of a table, of all owners, for a statement that changes its definition.
 
 use sql_catalog::failure::{Failure, Result};
-use sql_catalog::work;
+use sql_catalog::{statement_rows_max, work};
 use sql_query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
-use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX, ROWS_PER_STATEMENT_MAX_BYTES};
+use types::copies::WAY_TO_REWRITE;
+use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX_BYTES};
 use types::schema::Table;
 
 use crate::limits::ROWS_AT_ONCE_MAX_BYTES;
@@ -82,12 +83,13 @@ pub(in crate::plan) fn rows_at_once(
     table: &Table,
 ) -> Result<Vec<StoredRow>> {
     table.require_durable(READS_ROWS)?;
+    let rows_max = statement_rows_max();
     let too_many = || {
-        too_large(&format!(
-            "table \"{}\" has more than {ROWS_PER_STATEMENT_MAX} rows or \
-             {ROWS_PER_STATEMENT_MAX_BYTES} bytes",
+        let problem = format!(
+            "table \"{}\" has more than {rows_max} rows or {ROWS_PER_STATEMENT_MAX_BYTES} bytes",
             table.name
-        ))
+        );
+        too_large(context, &problem)
     };
     let (mut rows, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
     // Read the rows in parts, so that the statement stops soon if it holds too much memory.
@@ -96,7 +98,7 @@ pub(in crate::plan) fn rows_at_once(
         work::step(chunk.rows.len().max(1))?;
         bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
         rows.extend(chunk.rows);
-        if rows.len() > ROWS_PER_STATEMENT_MAX || bytes > ROWS_PER_STATEMENT_MAX_BYTES {
+        if rows.len() > rows_max || bytes > ROWS_PER_STATEMENT_MAX_BYTES {
             return Err(too_many());
         }
         next = chunk.next;
@@ -132,22 +134,27 @@ fn expect_unchanged(
 }
 
 /// If a statement failed because its changes do not fit into one plan, returns an error that
-/// says how to run it as a background job. Returns other errors unchanged.
-pub(in crate::plan) fn with_advice(failure: Failure) -> Failure {
+/// names the other ways. Returns other errors unchanged.
+pub(in crate::plan) fn with_advice(context: &Context<'_>, failure: Failure) -> Failure {
     match failure {
-        Failure::Refused(error) if error == exceeds_plan() => too_large(&format!(
-            "the statement changes more than {MAX_BYTES} bytes"
-        )),
+        Failure::Refused(error) if error == exceeds_plan() => {
+            let problem = format!("the statement changes more than {MAX_BYTES} bytes");
+            too_large(context, &problem)
+        }
         other => other,
     }
 }
 
-fn too_large(problem: &str) -> Failure {
+fn too_large(context: &Context<'_>, problem: &str) -> Failure {
+    let place = match context.in_transaction {
+        true => "outside a transaction block, with",
+        false => "with",
+    };
     let message = format!(
-        "{problem}, so a background job is needed: run the statement outside a transaction block, \
-         with one change at a time; add a column before its constraints and computed values, and \
-         drop a primary key before its columns. A job cannot convert values or keys while the \
-         table has sources ON UPDATE or ON DELETE"
+        "{problem}, so a background job is needed: run the statement {place} one change at a \
+         time; add a column before its constraints, and drop a primary key before its columns. No \
+         job can compute a new column, nor convert values or keys while the table has sources ON \
+         UPDATE or ON DELETE. {WAY_TO_REWRITE}"
     );
     invalid(message).into()
 }

@@ -92,7 +92,7 @@ fn plan_alter(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     if let Some(plan) = foreign_keys::wait_for_parents(context, name, references)? {
         return Ok(plan);
     }
-    plan_changes(context, alter, &found.record).map_err(whole::with_advice)
+    plan_changes(context, alter, &found.record).map_err(|error| whole::with_advice(context, error))
 }
 
 /// Plans the changes in parts. A part ends after a change that copies all rows, because only a plan

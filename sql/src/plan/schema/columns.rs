@@ -237,12 +237,33 @@ pub(super) fn default_value(context: &Context<'_>, column: &Column) -> types::Re
 }
 
 /// Returns the value of a literal default, or NULL for a column without a default. Returns `None`
-/// if the default is a function. A time without an offset is in UTC.
+/// if the default is a function, or is converted in the time zone of each INSERT, as a TIMESTAMP is
+/// for a TIMESTAMPTZ. A text without an offset is in UTC.
 pub(in crate::plan) fn literal_default(
     context: &Context<'_>,
     column: &Column,
 ) -> types::Result<Option<Value>> {
-    time_zone::in_utc(|| literal(context, column))
+    let value = time_zone::in_utc(|| literal(context, column))?;
+    let is_plain = |text| matches!(parse::expression(text), Ok(Expr::Value(_)));
+    if !matches!(column.effective_default(), Some(DefaultExpr::Literal(text)) if !is_plain(text)) {
+        return Ok(value);
+    }
+    // Every conversion between a date or a local time and an instant differs in one of these.
+    for zone in ["+14", "-14"] {
+        let _zone = time_zone::TimeZone::parse(zone)?.enter();
+        time_zone::begin_definition();
+        let there = literal(context, column).ok();
+        let is_text = time_zone::end_definition().is_err();
+        if !is_text && there.flatten().map(encoded) != value.clone().map(encoded) {
+            return Ok(None);
+        }
+    }
+    Ok(value)
+}
+
+/// Returns bytes that are equal for equal values, also for NaN.
+fn encoded(value: Value) -> Vec<u8> {
+    types::row::encode_field(1, &value)
 }
 
 /// Same as [`literal_default`], in the time zone of the session.
@@ -298,7 +319,7 @@ fn computed_default(
     let now = context.session.now;
     let entropy = &context.planner.inject.entropy;
     let value = match default {
-        DefaultExpr::Literal(_) => Value::Null,
+        DefaultExpr::Literal(_) => literal(context, column)?.unwrap_or(Value::Null),
         DefaultExpr::Expression(_) => match compile_default(context, column)? {
             Some(compiled) => compiled.eval_row(&[])?,
             None => Value::Null,

@@ -47,7 +47,7 @@ const ASCENDING: KeyOrder = KeyOrder {
 };
 
 pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
-    plan_create(context, create).map_err(whole::with_advice)
+    plan_create(context, create).map_err(|error| whole::with_advice(context, error))
 }
 
 fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {

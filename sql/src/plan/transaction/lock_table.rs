@@ -5,14 +5,15 @@
 //! fails after such a write instead of continuing with outdated rows.
 //!
 //! A user whom policies bind may delay only the writers of the rows that they admit. Such a user
-//! gets only the expectation.
+//! gets the expectation, and takes turns with the other such users who lock the same rows.
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use sql_catalog::locks::RowLock;
+use sql_catalog::locks::{IfLocked, RowLock};
 use sql_catalog::{permissions, work};
 use sql_query::owner;
 use sql_syntax::statement::LockTable;
+use storage::keys::rows::owner_prefix;
 use types::SqlState;
 
 use crate::plan::context::Context;
@@ -24,7 +25,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(SqlState::NoTransaction.invalid(message).into());
     }
-    let (mut expectations, mut locked_tables) = (Vec::new(), Vec::new());
+    let (mut expectations, mut locked_tables, mut turns) = (Vec::new(), Vec::new(), Vec::new());
     for name in &lock.tables {
         work::step(1)?;
         let found = context.table(name)?;
@@ -36,6 +37,10 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
         expectations.push(rows_unchanged(context.snapshot(), id, owner)?);
         if owner.is_none() && !is_bound {
             locked_tables.push(id);
+        }
+        if is_bound && lock.if_locked == IfLocked::Wait {
+            let name = [&found.key[..], &owner_prefix(id, owner)].concat();
+            turns.push((name, lock.is_shared));
         }
         if let Some(locks) = context.session.locking.filter(|_| !is_bound) {
             locks.add(vec![RowLock {
@@ -49,6 +54,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
     Ok(Plan {
         expectations,
         locked_tables,
+        turns,
         ..Plan::nothing(Answer::done("Tables locked"))
     })
 }

@@ -8,14 +8,17 @@ use std::collections::BTreeSet;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
+use sql_catalog::permissions::{DELETE, Permissions, UPDATE};
 use sql_catalog::rounds::{Round, Rounds};
+use sql_catalog::session::Session;
 use sql_query::{Chunk, TargetRows, owner};
+use storage::Read;
 use storage::keys::rows as keys;
 use types::schema::Table;
 use types::{Error, ErrorCode};
 
 use crate::limits::{ROUND_BYTES, ROUND_ROWS};
-use crate::plan::context::Context;
+use crate::plan::context::{Context, Planner};
 use crate::plan::draft::Plan;
 
 /// Returns the plan that asks for the first round. If the statement cannot run in rounds, returns
@@ -74,6 +77,37 @@ fn first(context: &Context<'_>, table: &Table) -> Result<Round> {
         rows: ROUND_ROWS,
         ..Round::default()
     })
+}
+
+impl Planner {
+    /// Returns the prefix that a large write of this session to the row with this key would lock.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub fn prefix_to_lock(
+        &self,
+        read: &dyn Read,
+        session: &Session<'_>,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>> {
+        let Ok((id, owner, _)) = keys::split_row(key) else {
+            return Ok(None);
+        };
+        let prefix = keys::owner_prefix(id, owner.as_deref());
+        if owner.is_some() {
+            return Ok(Some(prefix));
+        }
+        let catalog = self.engine.catalog();
+        let tables = catalog.all_tables(read)?;
+        let Some(found) = tables.iter().find(|of| of.record.storage_id() == id) else {
+            return Ok(None);
+        };
+        let (rights, table) = (Permissions::new(read, catalog, session), &found.record);
+        let may_write = [UPDATE, DELETE]
+            .iter()
+            .any(|of| rights.require(table, of).is_ok());
+        Ok((may_write && !rights.is_bound(table)?).then_some(prefix))
+    }
 }
 
 /// Returns true if the table references itself, perhaps through other tables.

@@ -109,6 +109,18 @@ pub(super) fn show(tokens: &mut Tokens<'_>) -> Result<Statement> {
     Ok(Statement::ShowCancelled(show))
 }
 
+/// Parses CANCEL TASK, or the CANCEL of messages, whose topic can have the name `task`.
+pub(super) fn cancel(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if tokens.take_words(&["TASK"]) {
+        if !tokens.peek_words(&["KEY"]) && !tokens.at(&sqlparser::tokenizer::Token::Period) {
+            let id = tokens.number("the job_id of a task in system.jobs")?;
+            return Ok(Statement::CancelTask(id));
+        }
+        tokens.step_back();
+    }
+    notify(tokens, false)
+}
+
 /// Parses the part of SIGNAL or CANCEL after its first word.
 pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Statement> {
     clauses(tokens, is_signal).map(Statement::Notify)

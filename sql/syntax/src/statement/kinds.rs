@@ -117,6 +117,7 @@ impl Statement {
             Statement::Wait(_) => "WAIT",
             Statement::ShowCancelled(_) => "SHOW CANCELLED",
             Statement::Notify(notify) => notify.kind(),
+            Statement::CancelTask(_) => "CANCEL TASK",
             Statement::Publish(_) => "PUBLISH",
             Statement::Redrive(_) => "REDRIVE",
             Statement::DefineGroup(define) if define.creation.is_some() => "CREATE CONSUMER GROUP",

@@ -171,11 +171,11 @@ pub fn writer_deadline(call: &Call) -> Instant {
 
 impl Locks {
     /// Registers a write that is about to be proposed. Returns it as the error if it needs locks.
-    pub fn register(&self, client: &Client, written: Written) -> Result<InFlight, Written> {
+    pub fn register(&self, client: &Client, written: Written) -> Result<InFlight, Box<Written>> {
         let mut table = self.table.lock();
         let is_blocked = !table.locks.is_empty() && table.first_awaited(client, &written).is_some();
         if is_blocked || !written.whole_tables.is_empty() {
-            return Err(written);
+            return Err(Box::new(written));
         }
         table.last_number += 1;
         let number = table.last_number;

@@ -35,7 +35,7 @@ impl Committer<'_, '_> {
             let client = self.client();
             written = match service.locks.register(&client, written) {
                 Ok(in_flight) => return (false, Some(in_flight)),
-                Err(written) => written,
+                Err(written) => *written,
             };
             // Transactions of earlier terms cannot commit any more.
             service.open.forget_before(term);

@@ -85,8 +85,10 @@ fn cpu_times(text: &str) -> Rows {
 /// Returns the CPU time of a unit of work. Like the tests, the compiler is a large program that
 /// waits for memory. A small loop gained twice as much from a faster processor as the tests did.
 pub fn time_unit() -> Result<Duration> {
-    let script = "echo \"$0\" | rustc - --crate-type=lib -Copt-level=1 -Ccodegen-units=1 \
-                  --emit=asm -o - >/dev/null && echo unit && times";
+    // Two units can run at once, so each needs its own directory for the compiler's files.
+    let script = "out=$(mktemp -d) && trap 'rm -r \"$out\"' EXIT && echo \"$0\" | \
+                  rustc - --crate-type=lib -Copt-level=1 -Ccodegen-units=1 --emit=asm \
+                  --out-dir \"$out\" && echo unit && times";
     let mut compile = Command::new("bash");
     compile.args(["-c", script, SOURCE]).env("LC_ALL", "C");
     let output = compile.output().context("cannot start bash")?;

@@ -42,8 +42,8 @@ async fn a_write_of_many_rows_ends_beside_a_writer_of_single_ones() {
     let writer = Writer::start(&ann, 0..800, vec![Code { insert, update }]).await;
     ann.ok("UPDATE public.t SET n = n + 1").await;
     // Under a policy, the statement locks its rows and not the table.
-    root.ok("ALTER TABLE public.t ENABLE ROW LEVEL SECURITY;
-             CREATE POLICY own ON public.t USING (id > 0)")
+    root.ok("CREATE POLICY own ON public.t USING (id > 0);
+             ALTER TABLE public.t ENABLE ROW LEVEL SECURITY")
         .await;
     ann.ok("UPDATE public.t SET n = n + 1").await;
     writer.stop().await;
@@ -150,8 +150,8 @@ async fn a_file_sets_its_timeouts() {
 async fn users_under_a_policy_take_turns_by_lock_table() {
     let (_cluster, root, ann) = start("SHARED", 1).await;
     let bob = root.create_with_key("bob", "user").await;
-    root.ok("ALTER TABLE public.t ENABLE ROW LEVEL SECURITY;
-             CREATE POLICY own ON public.t USING (id > 0)")
+    root.ok("CREATE POLICY own ON public.t USING (id > 0);
+             ALTER TABLE public.t ENABLE ROW LEVEL SECURITY")
         .await;
     let add = "INSERT INTO public.t (id) SELECT max(id) + 1 FROM public.t; COMMIT";
     let (first, second) = (Open::begin(&ann).await, Open::begin(&bob).await);

@@ -437,11 +437,9 @@ fn only_a_job_processes_more_rows_than_a_statement_can_change() {
         "ALTER TABLE t ADD d TEXT GENERATED ALWAYS AS (repeat(a, 600)) STORED",
     ] {
         let error = database.refused("root", statement);
-        assert_error(
-            &error,
-            ErrorCode::InvalidInput,
-            "outside a transaction block",
-        );
+        assert_error(&error, ErrorCode::InvalidInput, "current with a trigger");
+        let advises_to_leave = error.message.contains("outside a transaction block");
+        assert_eq!(advises_to_leave, statement.starts_with("BEGIN"), "{error}");
     }
     database.ok("root", "ALTER TABLE u ADD b INT DEFAULT 1 CHECK (b > 0)");
     start(&database, "ALTER TABLE u ADD c INT UNIQUE");

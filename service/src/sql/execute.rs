@@ -302,6 +302,10 @@ fn only_of_sessions(statement: &Statement) -> Option<String> {
         Statement::Session(statement) => {
             let kind = match statement.kind() {
                 "SHOW" => "SHOW, except for SHOW NAMESPACES, TABLES, JOBS, STEPS and CANCELLED,",
+                "SET" | "RESET" => &format!(
+                    "{}, except for lock_timeout and statement_timeout before other statements,",
+                    statement.kind()
+                ),
                 "EXECUTE" => "EXECUTE, except for EXECUTE AS USER and AS EVERY USER,",
                 kind => kind,
             };

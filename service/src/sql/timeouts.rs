@@ -72,17 +72,26 @@ fn in_force(cx: &RequestContext<'_>, name: &str, at: usize) -> Option<Duration> 
 }
 
 /// Returns the call with the timeouts for the statement at `at`, or for the transaction that begins
-/// there. A transaction waits for its locks at its end, and [`limited`] limits its statements.
+/// there. A transaction waits for its locks at its end, so its shortest timeout of either kind
+/// limits that wait. [`limited`] limits its statements.
 pub(super) fn call_at(cx: &RequestContext<'_>, original: &Call, at: usize) -> Call {
     let is_end = |of: &Statement| matches!(of, Statement::Commit | Statement::Rollback);
     let rest = &cx.statements[at..];
     let is_transaction = matches!(rest[0], Statement::Begin(_)) || !cx.request.parts.is_empty();
-    let last = match is_transaction {
-        true => at + rest.iter().position(is_end).unwrap_or(rest.len()),
-        false => at,
+    let (last, names) = match is_transaction {
+        true => (
+            at + rest.iter().position(is_end).unwrap_or(rest.len()),
+            &[LOCK_TIMEOUT, STATEMENT_TIMEOUT][..],
+        ),
+        false => (at, &[LOCK_TIMEOUT][..]),
     };
     let mut call = original.clone();
-    if let Some(timeout) = in_force(cx, LOCK_TIMEOUT, last) {
+    let works = |at: &usize| {
+        let statement = cx.statements.get(*at);
+        statement.is_some_and(|of| !is_setting(of) && !matches!(of, Statement::Begin(_)))
+    };
+    let each = |at| names.iter().filter_map(move |name| in_force(cx, name, at));
+    if let Some(timeout) = (at..=last).filter(works).flat_map(each).min() {
         let settings = Arc::make_mut(&mut call.session.settings);
         settings.insert(LOCK_TIMEOUT.to_owned(), timeout.as_millis().to_string());
     }

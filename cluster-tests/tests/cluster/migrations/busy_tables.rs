@@ -125,6 +125,10 @@ async fn a_file_sets_its_timeouts() {
                 "SET lock_timeout TO 50; BEGIN; LOCK TABLE t; COMMIT",
                 "lock timeout",
             ),
+            (
+                "SET statement_timeout = 50; BEGIN; LOCK TABLE t; RESET statement_timeout; COMMIT",
+                "lock timeout",
+            ),
             ("SET lock_timeout = 'soon'", "invalid value"),
             (
                 "SET statement_timeout = 300; RESET statement_timeout; SELECT pg_sleep(0.4)",
@@ -206,4 +210,22 @@ async fn a_task_can_be_cancelled_and_a_search_index_does_not_outlast_its_request
     root.refused("DROP INDEX public.words", 400, "SQL_EXECUTION_ERROR")
         .await;
     cluster.duet_ok(&["cluster", "check"]).await;
+}
+
+#[tokio::test]
+async fn a_slow_file_locks_all_its_busy_tables_after_one_conflict() {
+    let (cluster, root, _) = start("SHARED", 1).await;
+    let (mut file, mut writers) = ("SELECT pg_sleep(1.1)".to_owned(), Vec::new());
+    for table in ["a", "b", "c", "d"] {
+        let create = format!("CREATE TABLE public.{table} AS SELECT 0 AS n");
+        root.ok(&create).await;
+        let update = format!("UPDATE public.{table} SET n = $v");
+        let insert = update.clone();
+        writers.push(Writer::start(&root, 0..1, vec![Code { insert, update }]).await);
+        file += &format!("; CREATE INDEX ON {table} (n)");
+    }
+    migrate(&cluster, &file).await.unwrap();
+    for writer in writers {
+        writer.stop().await;
+    }
 }

@@ -65,7 +65,10 @@ pub async fn store(
     {
         copies.retain(|copy| !is_plain(copy) || earlier.contains(copy));
     }
-    if !copies.iter().any(is_plain) {
+    if !copies
+        .iter()
+        .any(|of| is_plain(of) && !of.columns.is_empty())
+    {
         copies.clear();
     }
     // Before a later file, new code may have begun to write the new column.

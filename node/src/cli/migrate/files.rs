@@ -110,9 +110,14 @@ impl Migration {
     fn parse(path: &Path, text: String, knows_all: bool) -> Result<Migration, (u64, String)> {
         let (mut is_transaction, mut down, mut unknown) = (true, None, Vec::new());
         let comments = statements::comments(&text);
+        let mut has_up = false;
         for comment in &comments {
             let plain = undo::plain(comment);
-            let marker = undo::marker(comment).filter(|of| knows_all || *of == Marker::Down);
+            let above = || statements::statements(&text[..comment.at]);
+            let is_header = plain.starts_with("down") && above().is_ok_and(|all| all.is_empty());
+            let marker = undo::marker(comment, has_up, is_header);
+            let marker = marker.filter(|of| knows_all || *of == Marker::Down);
+            has_up |= marker == Some(Marker::Up);
             if down.is_some() && marker == Some(Marker::Up) {
                 let problem = "the up section follows the down section; put it first";
                 return Err((comment.line, problem.into()));
@@ -120,9 +125,9 @@ impl Migration {
                 continue;
             } else if matches!(marker, Some(Marker::Down | Marker::NewDown)) {
                 down = Some((comment.line, comment.at));
-            } else if OPT_OUT.contains(&plain.as_str()) {
+            } else if OPT_OUT.contains(&plain.as_str()) && !comment.is_block {
                 is_transaction = false;
-            } else if plain.starts_with("duet:") {
+            } else if plain.starts_with("duet:") && !comment.is_block {
                 let problem = format!("unknown option; the only one is `{NO_TRANSACTION}`");
                 return Err((comment.line, problem));
             } else if marker == Some(Marker::Unknown) {
@@ -145,9 +150,11 @@ impl Migration {
             return Err((line, problem.into()));
         }
         let steps = steps(&statements)?;
+        let is_work = |step: &&Range<usize>| !statements[step.start].sets_timeout();
+        let work = Vec::from_iter(steps.iter().filter(is_work));
         if let Some(begin) = statements.iter().find(|statement| statement.begins())
             && is_transaction
-            && (steps.len() > 1 || !commits(&statements))
+            && !matches!(work[..], [only] if commits(&statements[only.clone()]))
         {
             let problem = format!(
                 "the file is one transaction, so BEGIN and COMMIT can only enclose all of it; \
@@ -288,9 +295,8 @@ mod tests {
             "-- //@UNDO",
             "-- !Downs",
             "---- create above / drop below ----",
-            "-- Down",
         ] {
-            let file = parse(&format!("SELECT 1\n{marker}\nDROP TABLE t;")).unwrap();
+            let file = parse(&format!("SELECT 1;\n{marker}\nDROP TABLE t;")).unwrap();
             assert_eq!(
                 file.checksum(),
                 parse("SELECT 1").unwrap().checksum(),
@@ -304,9 +310,18 @@ mod tests {
             "SELECT 1;\n-- Rollback:\n-- DROP TABLE t;",
             "-- undo log\nSELECT 1",
             "-- ======\nSELECT 1",
+            "-- Down migration: none, restore a backup.\nSELECT 1",
+            "DELETE FROM votes\n-- down\n-- Down Migration:\nWHERE vote = -1",
+            "-- back\nSELECT 1",
+            "-- note: rollback\nSELECT 1",
         ] {
-            assert_eq!(parse(prose).unwrap().statements.len(), 1, "{prose}");
+            let file = parse(prose).unwrap();
+            assert_eq!((file.statements.len(), file.down), (1, None), "{prose}");
         }
+        let titled = "-- Up Migration\nSELECT 1;\n-- Down Migration that drops t\nDROP TABLE t";
+        assert_eq!(parse(titled).unwrap().down, Some(3));
+        let timed = "SET lock_timeout = 5; BEGIN; SELECT 1; COMMIT; RESET lock_timeout";
+        assert!(parse(timed).unwrap().is_transaction);
     }
 
     #[test]
@@ -322,6 +337,11 @@ mod tests {
             "SELECT 1;\n-- === ROLLBACK ===\n-- why\nDROP TABLE t",
             "SELECT 1;\n-- +migrate:undo\nDROP TABLE t",
             "\n-- Roll back:\nDROP TABLE t",
+            "SELECT 1;\n-- down\nDROP TABLE t",
+            "SELECT 1;\n/* Down */\nDROP TABLE t",
+            "SELECT 1;\n-- +mytool Down\nDROP TABLE t",
+            "SELECT 1;\n-- Rollback 002\nDROP TABLE t",
+            "SELECT 1;\n-- Down Migration for users\nDROP TABLE t",
         ] {
             assert_eq!(parse(text).unwrap_err().0, 2, "{text}");
         }

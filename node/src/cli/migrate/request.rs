@@ -44,19 +44,18 @@ impl<'a> Request<'a> {
     /// Returns a request that commits the file together with the statement `record`.
     pub fn transaction(file: &'a Migration, record: &str) -> Request<'a> {
         let mut request = Request::new(file);
-        match file.statements.as_slice() {
-            // The file's own BEGIN can choose an isolation level.
-            [begin, rest @ ..] if begin.begins() => {
-                request.add([begin]);
-                request.add_own(record);
-                request.add(rest);
-            }
-            all => {
-                request.add_own("BEGIN");
-                request.add_own(record);
-                request.add(all);
-                request.add_own("COMMIT");
-            }
+        let all = file.statements.as_slice();
+        // The file's own BEGIN can choose an isolation level, and timeouts can surround it.
+        if let Some(begin) = all.iter().position(Statement::begins) {
+            let end = all.iter().rposition(Statement::ends).unwrap_or(begin);
+            request.add(&all[..=begin]);
+            request.add_own(record);
+            request.add(&all[begin + 1..=end]);
+        } else {
+            request.add_own("BEGIN");
+            request.add_own(record);
+            request.add(all);
+            request.add_own("COMMIT");
         }
         request
     }

@@ -11,6 +11,9 @@ use crate::cli::sql::copies::{self, Script};
 use crate::cli::terminal;
 use crate::limits::{MIGRATION_ATTEMPTS_MAX, MIGRATION_CONFLICTS_MAX, MIGRATION_REQUEST_MAX_MS};
 
+/// SQLSTATE of a statement that has timed out.
+const CANCELLED: &str = "57014";
+
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -49,8 +52,12 @@ pub async fn send_after(
         let error = match copies::execute(client, sql, namespace, &options, script).await {
             Ok(answer) => return Ok(answer),
             // The server knows that a job has failed, even if it has committed for some owners.
+            // After a `statement_timeout`, the job goes on instead.
             Err(client::Error::Unknown(UnknownCause::Server(error))) if error.status == 400 => {
-                return Err(client::Error::Refused(error));
+                return Err(match error.sqlstate.as_deref() {
+                    Some(CANCELLED) => client::Error::Unknown(UnknownCause::Server(error)),
+                    _ => client::Error::Refused(error),
+                });
             }
             Err(error) if !is_temporary(&error) => return Err(error),
             Err(error) => error,

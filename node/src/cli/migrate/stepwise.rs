@@ -74,9 +74,7 @@ pub async fn apply(
 
 /// Returns true for a statement that chooses the namespace or a timeout of the later ones.
 fn lasts(statement: &Statement) -> bool {
-    let is_timeout = |word: &String| word.ends_with("_TIMEOUT");
-    statement.starts_with(&["USE"])
-        || (statement.starts_with(&["SET", "RESET"]) && statement.words.iter().any(is_timeout))
+    statement.starts_with(&["USE"]) || statement.sets_timeout()
 }
 
 /// Returns an assignment that gives a record to the run `to`. It violates NOT NULL unless the

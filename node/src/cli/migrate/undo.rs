@@ -12,26 +12,24 @@ const DOWN: [&str; 4] = [
 ];
 /// Their comments for the other part.
 const UP: [&str; 4] = ["migrate:up", "+gooseup", "+migrateup", "upmigration"];
-/// Those of MyBatis, Play, tern and node-sqlite, in the same form.
-const OTHER_DOWN: [&str; 4] = ["//@undo", "!downs", "createabove/dropbelow", "down"];
+/// Those of MyBatis, Play and tern, in the same form.
+const OTHER_DOWN: [&str; 3] = ["//@undo", "!downs", "createabove/dropbelow"];
 /// Words that make a comment look like the start of such a part.
-const UNDO_WORDS: [&str; 9] = [
+const UNDO_WORDS: [&str; 8] = [
     "down",
     "downs",
     "downgrade",
     "undo",
     "rollback",
-    "back",
     "revert",
     "reverse",
     "teardown",
 ];
 /// The words that such a comment can have beside them.
-const OTHER_WORDS: [&str; 12] = [
+const OTHER_WORDS: [&str; 11] = [
     "migrate",
     "migration",
     "migrations",
-    "roll",
     "section",
     "script",
     "sql",
@@ -61,32 +59,52 @@ pub fn plain(comment: &Comment<'_>) -> String {
     words.collect::<String>().to_lowercase()
 }
 
-/// Returns the meaning of a comment line, if it has one.
-pub fn marker(comment: &Comment<'_>) -> Option<Marker> {
+/// Returns the meaning of a comment line, if it has one. `has_up` is true after [`Marker::Up`], and
+/// `is_header` above all statements.
+pub fn marker(comment: &Comment<'_>, has_up: bool, is_header: bool) -> Option<Marker> {
     let plain = plain(comment);
     // The tools with a prefix allow options after their markers.
     let is = |marker: &&str| match marker.contains([':', '+']) {
         true => plain.starts_with(marker),
         false => plain == *marker,
     };
-    // node-pg-migrate allows any text after its words. A sentence is more likely prose.
-    let has_title = |title: &str| {
-        let rest = plain.strip_prefix(title);
-        rest.is_some_and(|rest| !rest.starts_with(char::is_alphabetic))
-    };
-    let text = comment.text.to_lowercase();
-    let words = text.split(|of: char| !of.is_alphanumeric());
-    let mut words = words.filter(|word| !word.is_empty() && !OTHER_WORDS.contains(word));
-    if DOWN.iter().any(is) {
+    // node-pg-migrate allows any text after its words. Without its first marker, a sentence is more
+    // likely prose, and so is any text in a header.
+    let is_titled_down = plain
+        .strip_prefix("downmigration")
+        .is_some_and(|rest| match is_header {
+            true => has_up || !rest.contains(char::is_alphabetic),
+            false => has_up || !rest.starts_with(char::is_alphabetic),
+        });
+    if DOWN.iter().any(is) && !comment.is_block {
         Some(Marker::Down)
-    } else if UP.iter().any(is) || has_title("upmigration") || ["up", "!ups"].iter().any(is) {
+    } else if comment.is_inside {
+        None
+    } else if comment.is_block {
+        is_about_undoing(comment).then_some(Marker::Unknown)
+    } else if UP.iter().any(is) || plain.starts_with("upmigration") || plain == "!ups" {
         Some(Marker::Up)
-    } else if has_title("downmigration") || OTHER_DOWN.contains(&plain.trim_end_matches('-')) {
+    } else if is_titled_down || OTHER_DOWN.contains(&plain.trim_end_matches('-')) {
         Some(Marker::NewDown)
     } else {
-        let is_undo = |word: &str| UNDO_WORDS.contains(&word);
-        (words.clone().next().is_some() && words.all(is_undo)).then_some(Marker::Unknown)
+        is_about_undoing(comment).then_some(Marker::Unknown)
     }
+}
+
+/// Returns true if a comment has only words about undoing, apart from the name of a tool before
+/// them, and from numbers or the name of a migration.
+fn is_about_undoing(comment: &Comment<'_>) -> bool {
+    let text = comment.text.to_lowercase().replace("roll back", "rollback");
+    let words = text.split(|of: char| !of.is_alphanumeric() && of != '_');
+    let mut words = Vec::from_iter(words.filter(|word| word.contains(char::is_alphabetic)));
+    if let [.., "for" | "of", _] = words[..] {
+        words.truncate(words.len() - 2);
+    }
+    let is_undo = |word: &&str| UNDO_WORDS.contains(word);
+    let first = text.split_whitespace().next().unwrap_or_default();
+    let has_tool = first.starts_with(['+', '@']) || first.trim_end_matches(':').contains(':');
+    let mut others = words.iter().skip(usize::from(has_tool));
+    words.iter().any(is_undo) && others.all(|word| is_undo(word) || OTHER_WORDS.contains(word))
 }
 
 /// Returns true if a file undoes a migration, as its name says among the names in its directory.
@@ -95,20 +113,26 @@ pub fn is_undo_file(name: &str, all: &[String]) -> bool {
     let stem = lower.strip_suffix(".sql").unwrap_or(&lower);
     let parts: Vec<&str> = stem.split('.').collect();
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|of| of.is_ascii_digit());
-    let is_undo = |part: &&str| ["down", "rollback", "undo"].contains(part);
-    // golang-migrate and yoyo have `x.down.sql`, and Postgrator `001.undo.x.sql`.
-    let has_part = parts[1..].last().is_some_and(is_undo)
-        || matches!(parts[..], [number, "undo", ..] if is_number(number));
+    let is_undo = |part: &&str| ["down", "rollback", "undo", "revert"].contains(part);
+    // Postgrator has `001.undo.x.sql`, and golang-migrate and yoyo `x.down.sql`.
+    let has_part = match parts[..] {
+        [number, way @ ("do" | "undo"), ..] if is_number(number) => way == "undo",
+        _ => parts[1..].last().is_some_and(is_undo),
+    };
     // db-migrate has `x-down.sql` beside `x-up.sql`, and Flyway `U1__x.sql` beside `V1__x.sql`.
     let has = |meant: &dyn Fn(&str) -> bool| all.iter().any(|of| meant(&of.to_lowercase()));
-    let start = stem.strip_suffix("down");
-    let start = start.filter(|start| start.is_empty() || start.ends_with(['-', '_']));
-    let version = stem
+    let words = |name: &str| Vec::from_iter(name.split(['-', '_', '.']).map(str::to_owned));
+    let mut twin = words(&lower);
+    let down = twin.iter_mut().rfind(|word| *word == "down");
+    let has_down = down.map(|word| "up".clone_into(word)).is_some();
+    let version = |name: &str| name.split("__").next().map(|of| of.replace(".sql", ""));
+    let versioned = lower
         .strip_prefix('u')
-        .and_then(|rest| rest.split_once("__"));
+        .filter(|rest| rest.starts_with(char::is_numeric));
     has_part
-        || start.is_some_and(|start| has(&|of| of == format!("{start}up.sql")))
-        || version.is_some_and(|(version, _)| has(&|of| of.starts_with(&format!("v{version}__"))))
+        || (has_down && has(&|of| words(of) == twin))
+        || versioned
+            .is_some_and(|own| has(&|of| of.strip_prefix('v').and_then(version) == version(own)))
 }
 
 #[cfg(test)]
@@ -118,9 +142,10 @@ mod tests {
     #[test]
     fn a_name_that_only_contains_such_a_word_is_a_migration() {
         let undoing = "1.down.sql 2_a.ROLLBACK.sql 003.undo.a.sql 4.undo.sql 5_a.undo.sql \
-                       6-a-down.sql U7.1__a.sql down.sql";
+                       6-a-down.sql U7.1__a.sql down.sql U13.sql 14_down_a.sql 15.revert.sql";
         let others = "003.do.a.sql 6-a-up.sql V7.1__a.sql up.sql 8_scale_down.sql 9_undo_log.sql \
-                      10.do.undo_log.sql 11_add_undo.sql users__a.sql undo.sql 12.markdown.sql";
+                      10.do.undo_log.sql 11_add_undo.sql users__a.sql undo.sql 12.markdown.sql \
+                      V13.sql 14_up_a.sql 16.do.undo.sql";
         let all: Vec<String> = [undoing, others]
             .iter()
             .flat_map(|names| names.split_whitespace().map(str::to_owned))

@@ -29,6 +29,12 @@ impl Statement {
         self.starts_with(&["EXECUTE"]) && self.words.get(2).is_some_and(|word| word == "EVERY")
     }
 
+    /// Returns true for SET and RESET of a timeout.
+    pub fn sets_timeout(&self) -> bool {
+        let is_timeout = |word: &String| word.ends_with("_TIMEOUT");
+        self.starts_with(&["SET", "RESET"]) && self.words.iter().any(is_timeout)
+    }
+
     /// Returns true if the statement begins a transaction.
     pub fn begins(&self) -> bool {
         self.starts_with(&["BEGIN", "START"])
@@ -41,29 +47,50 @@ impl Statement {
     }
 }
 
-/// A `--` comment.
+/// A comment on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comment<'a> {
-    /// The text after the dashes.
+    /// The text after the dashes, or between `/*` and `*/`.
     pub text: &'a str,
     /// Its line, from 1.
     pub line: u64,
     /// Its position in the file, in bytes.
     pub at: usize,
+    /// True for the form with `/*`.
+    pub is_block: bool,
+    /// True if it is inside of a statement.
+    pub is_inside: bool,
 }
 
-/// Returns the `--` comments that have a line of their own.
+/// Returns the comments that have a line of their own.
 pub fn comments(text: &str) -> Vec<Comment<'_>> {
-    let mut comments = Vec::new();
+    let (mut comments, mut is_inside) = (Vec::new(), false);
     for (token, at, line) in tokens(&mut Lexer::new(text)) {
+        if !matches!(token, Token::Blank) {
+            is_inside = !matches!(token, Token::Symbol(';'));
+            continue;
+        }
+        let own = &text[at.clone()];
+        let block = own.strip_prefix("/*").and_then(|of| of.strip_suffix("*/"));
+        let is_last = || {
+            text[at.end..]
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .trim()
+                .is_empty()
+        };
+        let block = block.filter(|of| !of.contains('\n') && is_last());
         let before = || text[..at.start].rsplit('\n').next().unwrap_or_default();
-        if let (Token::Blank, Some(rest)) = (token, text[at.clone()].strip_prefix("--"))
+        if let Some(rest) = own.strip_prefix("--").or(block)
             && before().trim().is_empty()
         {
             comments.push(Comment {
                 text: rest.trim(),
                 line,
                 at: at.start,
+                is_block: block.is_some(),
+                is_inside,
             });
         }
     }

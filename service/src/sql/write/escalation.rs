@@ -10,6 +10,7 @@ use bytes::Bytes;
 use raft::apply::all_hold;
 use sql::Statement;
 use storage::keys::{Kind, meta, rows};
+use types::command::ExpectationKind;
 use types::copies::WAY_TO_REWRITE;
 use types::ids::TableId;
 use types::schema::Role;
@@ -30,8 +31,10 @@ pub(super) struct Escalation {
     has_many_rows: bool,
     /// The storage ids of the tables that the unit has locked as a whole.
     pub tables: Vec<TableId>,
+    /// The storage ids of the tables of which the last plan has read all rows.
+    read: Vec<TableId>,
     row_conflicts: u32,
-    /// Number of slow attempts of a migration that have lost to another writer.
+    /// Number of slow attempts of a migration that have lost although it had its tables.
     slow_conflicts: u32,
 }
 
@@ -64,7 +67,8 @@ impl Committer<'_, '_> {
         let is_slow = began.elapsed() >= Duration::from_millis(SLOW_ATTEMPT_MS);
         let defines = unit.statements.iter().any(Statement::may_define);
         if self.cx.role() >= Role::Dba && (defines || !self.escalation.tables.is_empty()) {
-            self.escalation.slow_conflicts += u32::from(is_slow);
+            let unlocked = table_with_prefix(key).filter(|of| !self.escalation.tables.contains(of));
+            self.escalation.slow_conflicts += u32::from(is_slow && unlocked.is_none());
             if self.escalation.slow_conflicts == MIGRATION_CONFLICTS_MAX {
                 return Err(self.busy_table());
             }
@@ -73,7 +77,8 @@ impl Committer<'_, '_> {
             let locked = self.escalation.tables.iter().copied().find(is_meant);
             if let Some(table) = table_with_prefix(key).or(locked) {
                 *turn = None;
-                self.lock_tables(vec![table]).await;
+                let tables = [&[table], &self.escalation.read[..]].concat();
+                self.lock_tables(tables).await;
                 return Ok(true);
             }
         }
@@ -125,7 +130,10 @@ impl Committer<'_, '_> {
 
     /// Returns the key of a write to one of the plan's whole tables that apply would find. Such a
     /// plan is often large, and would fill the log for nothing.
-    pub(super) fn outdated_by(&self, planned: &Planned) -> Result<Option<Bytes>> {
+    pub(super) fn outdated_by(&mut self, planned: &Planned) -> Result<Option<Bytes>> {
+        let read = planned.expectations.iter();
+        let read = read.filter(|of| of.kind() == ExpectationKind::PrefixUnchanged);
+        self.escalation.read = read.filter_map(|of| table_with_prefix(&of.key)).collect();
         if planned.whole_tables.is_empty() {
             return Ok(None);
         }

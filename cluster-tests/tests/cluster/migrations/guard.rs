@@ -19,9 +19,9 @@ use crate::messages::steps::{self, lease, records};
 use crate::postgres::clients;
 
 /// The lowered limit on the rows of a statement. A job builds indexes above 1,000 rows.
-const STATEMENT_ROWS: &str = "1150";
+const STATEMENT_ROWS: &str = "1250";
 /// The numbers of Ann's rows: below both limits, between them, and above.
-const SIZES: [u64; 3] = [40, 1_010, 1_200];
+const SIZES: [u64; 3] = [40, 1_010, 1_300];
 const BOBS_IDS: std::ops::Range<u64> = 100_000..100_020;
 const KINDS: [&str; 2] = ["SHARED", "USER"];
 const WAYS: [Way; 4] = [Way::File, Way::Steps, Way::Session, Way::Transaction];
@@ -168,9 +168,8 @@ impl Guard {
         println!("{run:?}: {applied:?}");
         if let Err(error) = &applied {
             let is_guarded = kind == "USER" && matches!(way, Way::Steps | Way::Session);
-            // Writers go on inserting, so the second size can become too large too.
             let is_clear = (is_guarded && error.contains("cannot drop"))
-                || (rows > SIZES[0] && error.contains("a background job is needed"));
+                || (rows == SIZES[2] && error.contains("a background job is needed"));
             assert!(
                 is_clear && error.contains("with a trigger"),
                 "{run:?}: {error}"

@@ -44,7 +44,9 @@ impl Writer {
             let mut rows = BTreeMap::from_iter(ids.clone().map(|id| (id, vec![FIRST_VALUE + id])));
             let (mut next, mut value, mut version) = (ids.end, 2 * FIRST_VALUE, 0);
             while !*is_stopped.borrow() {
-                let (code, inserts) = (&versions[version], random.random_ratio(1, 4));
+                // A table that kept growing would pass the thresholds of size.
+                let may_grow = next - ids.end < (ids.end - ids.start).max(1_000) / 10;
+                let (code, inserts) = (&versions[version], random.random_ratio(1, 4) && may_grow);
                 (next, value) = (next + u64::from(inserts), value + 1);
                 let (sql, id) = match inserts {
                     true => (&code.insert, next),

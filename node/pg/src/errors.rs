@@ -52,12 +52,20 @@ pub fn aborted() -> PgWireError {
     with_state("ERROR", "25P02", message)
 }
 
+/// The routine of PostgreSQL that finds a changed result.
+const REVALIDATE: &str = "RevalidateCachedQuery";
+
 /// Returns the error for a prepared statement whose result has other columns than described.
 /// Drivers know this text or PostgreSQL's routine, and prepare the statement again.
 pub fn changed_result() -> PgWireError {
     let mut info = info("ERROR", "0A000", "cached plan must not change result type");
-    info.routine = Some("RevalidateCachedQuery".to_owned());
+    info.routine = Some(REVALIDATE.to_owned());
     PgWireError::UserError(info)
+}
+
+/// Returns true for the error of [`changed_result`].
+pub fn is_changed_result(error: &PgWireError) -> bool {
+    matches!(error, PgWireError::UserError(info) if info.routine.as_deref() == Some(REVALIDATE))
 }
 
 /// Same as [`changed_result`], but for a write that is committed and must not be repeated.

@@ -205,6 +205,22 @@ where
     Ok(())
 }
 
+fn bind_complete() -> PgWireBackendMessage {
+    PgWireBackendMessage::BindComplete(BindComplete::new())
+}
+
+/// Sends a message, if there is one.
+async fn feed_owed<C>(client: &mut C, message: Option<PgWireBackendMessage>) -> PgWireResult<()>
+where
+    C: Sink<PgWireBackendMessage> + Unpin + Send,
+    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
+{
+    if let Some(message) = message {
+        client.feed(message).await?;
+    }
+    Ok(())
+}
+
 /// Removes a prepared statement, or all of them if `name` is `None`.
 fn deallocate<C>(client: &C, session: &Session, name: Option<String>)
 where
@@ -398,8 +414,9 @@ impl ExtendedQueryHandler for Handler {
             }
             Entry::Empty => client.portal_store().put_empty_portal(name),
         }
-        let complete = PgWireBackendMessage::BindComplete(BindComplete::new());
-        client.feed(complete).await?;
+        if !session.defers_bind() {
+            client.feed(bind_complete()).await?;
+        }
         Ok(())
     }
 
@@ -461,44 +478,52 @@ impl ExtendedQueryHandler for Handler {
     {
         let session = session(client)?;
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
-        let portal = match client.portal_store().get_portal(name) {
-            Some(Entry::Value(portal)) => portal,
-            Some(Entry::Empty) => {
-                let empty = EmptyQueryResponse::new();
-                client
-                    .feed(PgWireBackendMessage::EmptyQueryResponse(empty))
-                    .await?;
-                return Ok(());
-            }
-            None => return Err(PgWireError::PortalNotFound(name.to_owned())),
+        let mut owed = session.take_bind().then(bind_complete);
+        let Some(Entry::Value(portal)) = client.portal_store().get_portal(name) else {
+            let exists = client.portal_store().get_portal(name).is_some();
+            feed_owed(client, owed).await?;
+            let empty = PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new());
+            return match exists {
+                true => Ok(client.feed(empty).await?),
+                false => Err(PgWireError::PortalNotFound(name.to_owned())),
+            };
         };
         let mut state = portal.state.lock().await;
         if matches!(*state, PortalExecutionState::Initial) {
             // The portal is finished even if the statement fails.
             *state = PortalExecutionState::Finished;
             let prepared = &portal.statement.statement;
-            let mut sent = session.parse(prepared.text()).await?;
-            sent.traceparent = prepared.take_traceparent();
-            session.begin_execute(&sent).await?;
-            if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
-                return copy::start(client, &session, copy.clone(), true).await;
+            let run = async {
+                let mut sent = session.parse(prepared.text()).await?;
+                sent.traceparent = prepared.take_traceparent();
+                session.begin_execute(&sent).await?;
+                match sent.of_session() {
+                    Some(SessionStatement::Copy(copy)) => Ok(Err(copy.clone())),
+                    _ => prepared.run(&session, &sent, &portal).await.map(Ok),
+                }
+            };
+            let ran: PgWireResult<_> = run.await;
+            if !ran.as_ref().is_err_and(errors::is_changed_result) {
+                feed_owed(client, owed.take()).await?;
             }
-            match prepared.run(&session, &sent, &portal).await? {
-                Outcome::Rows(result, tag) => {
+            match ran? {
+                Err(copy) => return copy::start(client, &session, copy, true).await,
+                Ok(Outcome::Rows(result, tag)) => {
                     notify(client, &result.notices).await?;
                     *state = ready(&portal, result, tag)?;
                 }
-                Outcome::Done(tag) => return send_execution_response(client, tag).await,
-                Outcome::Noticed(notices, tag) => {
+                Ok(Outcome::Done(tag)) => return send_execution_response(client, tag).await,
+                Ok(Outcome::Noticed(notices, tag)) => {
                     notify(client, &notices).await?;
                     return send_execution_response(client, tag).await;
                 }
-                Outcome::Deallocated(name, tag) => {
+                Ok(Outcome::Deallocated(name, tag)) => {
                     deallocate(client, &session, name);
                     return send_execution_response(client, tag).await;
                 }
             }
         }
+        feed_owed(client, owed).await?;
         let PortalExecutionState::Suspended(rows) = &mut *state else {
             return Err(errors::executed(name));
         };

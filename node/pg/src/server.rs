@@ -12,7 +12,6 @@ use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::api::cancel::DefaultCancelHandler;
 use pgwire::api::{ClientInfo, ConnectionManager, PgWireConnectionState};
 use pgwire::error::{ErrorInfo, PgWireError};
-use pgwire::messages::extendedquery::MESSAGE_TYPE_BYTE_SYNC;
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use pgwire::tokio::TlsAcceptor;
@@ -169,9 +168,8 @@ impl Server {
                 PgWireConnectionState::CopyInProgress(is_extended) => (is_extended, true),
                 _ => (message.is_extended_query() && !is_sync, false),
             };
-            if let (Some(session), PgWireFrontendMessage::Execute(_)) = (&session, &message) {
-                let next = socket.read_buffer().first();
-                session.set_followed_by_sync(next == Some(&MESSAGE_TYPE_BYTE_SYNC));
+            if let Some(session) = &session {
+                session.look_ahead(&message, socket.read_buffer());
             }
             let done = process_message(
                 message,

@@ -1,9 +1,11 @@
 //! The session of one connection. It runs the client's statements through the same operations as
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
+mod copies;
 mod events;
 mod fetch;
 mod json;
+mod lookahead;
 mod own;
 mod read_only;
 mod workers;
@@ -59,6 +61,8 @@ pub struct Session {
     backend_pid: i32,
     /// True if the client has already sent Sync after the current Execute message.
     is_followed_by_sync: AtomicBool,
+    /// True from a Bind that is followed by an Execute until that Bind is answered.
+    owes_bind: AtomicBool,
     /// The memory that the connection holds.
     pub memory: Memory,
     /// The prepared statements of the connection.
@@ -91,6 +95,7 @@ impl Session {
             cancel: None,
             backend_pid: 0,
             is_followed_by_sync: AtomicBool::new(false),
+            owes_bind: AtomicBool::new(false),
             statements: Sizes::new(memory.clone()),
             portals: Sizes::new(memory.clone()),
             memory,
@@ -433,12 +438,6 @@ impl Session {
         self.state.lock().await.begin_scope();
     }
 
-    /// Stores whether the client has already sent Sync after the current Execute message.
-    pub fn set_followed_by_sync(&self, is_followed: bool) {
-        self.is_followed_by_sync
-            .store(is_followed, Ordering::Relaxed);
-    }
-
     /// Begins a transaction before a prepared statement, because PostgreSQL commits all statements
     /// up to Sync together. Begins none if the statement is the only one that can write.
     pub async fn begin_execute(&self, sent: &Sent<'_>) -> PgWireResult<()> {
@@ -665,17 +664,7 @@ impl Session {
             params,
             ..BoundStatement::default()
         };
-        let migrates =
-            |of: &sql::Statement| of.may_define() || matches!(of, sql::Statement::EveryUser(_));
-        if sent.parsed.iter().any(migrates) {
-            statement.copies.clone_from(&state.copies);
-            let new = || ulid::Ulid::generate().to_string();
-            statement.script = Some(state.script.get_or_insert_with(new).clone());
-        } else if may_commit {
-            // The session's own writes must not count as those of another client.
-            let covering = state.copies.iter().filter(|of| of.covers > Some(0));
-            statement.copies.extend(covering.cloned());
-        }
+        copies::send(state, sent, may_commit, &mut statement);
         if statement
             .params
             .iter()
@@ -692,10 +681,11 @@ impl Session {
             statement.parsed = None;
         }
         let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());
+        let has_params = !statement.params.is_empty();
         let result = self.request_within(state, statement, deadline.ms, deadline.extension_ms);
-        result
-            .await
-            .map_err(|error| deadline.explain(error, may_commit))
+        let result = result.await;
+        copies::note(state, sent, has_params, result.is_ok());
+        result.map_err(|error| deadline.explain(error, may_commit))
     }
 
     /// Sends a statement to the SQL service.

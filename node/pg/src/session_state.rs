@@ -65,6 +65,8 @@ pub struct SessionState {
     pub numbers: Vec<TakenNumber>,
     /// What the client's committed statements have copied out of USER tables.
     pub copies: Vec<Copied>,
+    /// Its statements that may have been meant to copy, see [`Copied::attempt`].
+    pub attempts: Vec<Copied>,
     /// The name by which a DROP finds the client's jobs. `None` until a statement needs it.
     pub script: Option<String>,
     /// The last log index that the client has seen. Later statements see at least this state.
@@ -185,6 +187,7 @@ impl SessionState {
             tables: ClientTables::default(),
             numbers: Vec::new(),
             copies: Vec::new(),
+            attempts: Vec::new(),
             script: None,
             seen,
             continues_statement: false,
@@ -661,7 +664,7 @@ impl SessionState {
                 self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
-                (self.copies, self.script) = (Vec::new(), None);
+                (self.copies, self.attempts, self.script) = Default::default();
                 self.named.remove(None);
                 return Ok(Outcome::Deallocated(None, tag));
             }

@@ -4,6 +4,7 @@
 //! a notice, and its plan says what it has copied. [`drops`] refuses to drop what a copy has
 //! missed.
 
+mod attempts;
 mod columns;
 mod drops;
 mod repetition;
@@ -17,7 +18,7 @@ use storage::Read;
 use types::copies::{AT_COMMIT, Copied, Owners};
 use types::schema::{Role, Table};
 
-use self::columns::{Source, made_by, of_sources, sources};
+use self::columns::{Source, made_by, of_sources, skipped_by, sources};
 use super::context::Context;
 use super::coverage;
 use super::draft::Plan;
@@ -69,6 +70,13 @@ pub(super) async fn follow(
                         copy.statement.clone_from(&record);
                     }
                 }
+                let mut skipped = skipped_by(context, &mentions, &owners)?;
+                let is_copied = |of: &Copied| {
+                    let mut copies = plan.copies.iter();
+                    copies.any(|copy| (copy.into, &copy.assigned) == (of.into, &of.assigned))
+                };
+                skipped.retain(|of| !is_copied(of));
+                plan.copies.extend(skipped);
                 plan.answer = plan.answer.with_notice(format!(
                     "table {} also has rows of other owners, which this statement has skipped; \
                      EXECUTE AS EVERY USER (…) reaches them",
@@ -85,7 +93,8 @@ pub(super) async fn follow(
 /// Returns what EXECUTE AS EVERY USER copies.
 pub(super) fn made_for_all(context: &Context<'_>, every: &EveryUser) -> Result<Vec<Copied>> {
     let mut copies = made_by(context, &every.statement, &Owners::All)?;
-    for copy in &mut copies {
+    // Those that it passes on are only as complete as the earlier copy.
+    for copy in copies.iter_mut().filter(|of| of.covers.is_none()) {
         copy.statement = repetition::record(context, &every.text);
         copy.covers = Some(AT_COMMIT);
     }

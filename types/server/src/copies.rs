@@ -27,7 +27,7 @@ pub const WAY_TO_REWRITE: &str = "To rewrite a column of a large or busy table, 
 pub struct Copied {
     /// The table that was read.
     pub table: TableId,
-    /// Its columns that were read.
+    /// Its columns that were read. Empty for another plain write that has skipped owners.
     pub columns: Vec<NamedColumn>,
     /// The table that was written.
     pub into: TableId,
@@ -97,8 +97,29 @@ pub enum Owners {
 }
 
 impl Copied {
+    /// Returns the record of an EXECUTE AS whose success the session has not seen. A DROP finds its
+    /// tables and columns in the text.
+    pub fn attempt(statement: CopyStatement) -> Copied {
+        Copied {
+            table: 0,
+            columns: Vec::new(),
+            into: 0,
+            assigned: None,
+            is_condition: false,
+            fills_nulls: false,
+            owners: Owners::All,
+            statement: Some(statement),
+            covers: None,
+        }
+    }
+
+    /// Returns the statement of an [`attempt`](Copied::attempt).
+    pub fn attempted(&self) -> Option<&CopyStatement> {
+        self.statement.as_ref().filter(|_| self.table == 0)
+    }
+
     /// Returns true if both read and write the same columns in the same way.
-    pub fn has_columns_of(&self, other: &Copied) -> bool {
+    fn has_columns_of(&self, other: &Copied) -> bool {
         let kind = |of: &Copied| (of.table, of.into, of.is_condition, of.fills_nulls);
         kind(self) == kind(other)
             && self.columns == other.columns

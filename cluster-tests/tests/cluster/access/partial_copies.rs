@@ -32,6 +32,10 @@ const REFUSED: &[&str] = &[
     "INSERT INTO other WITH t AS (SELECT * FROM t) SELECT * FROM t; DROP TABLE t",
     "CREATE TABLE tmp AS SELECT * FROM t; INSERT INTO other SELECT * FROM tmp; DROP TABLE tmp, t",
     "{copy}; {drop}",
+    "UPDATE t SET new = ''; UPDATE t SET new = new || title; {drop}",
+    "UPDATE t SET unused = 'a'; {copy} WHERE unused = 'a'; {drop}",
+    "INSERT INTO other (id) SELECT id FROM t;
+     UPDATE other o SET title = t.title FROM t WHERE t.id = o.id; {drop}",
     "UPDATE app.t SET new = 'long' WHERE length(title) > 0; {drop}",
     "UPDATE app.t SET new = (SELECT to_jsonb(x)::text FROM app.t x LIMIT 1); {drop}",
     "{copy}; ALTER TABLE app.t RENAME title TO old; ALTER TABLE app.t DROP old",
@@ -145,6 +149,7 @@ async fn a_postgresql_session_and_a_file_remember_their_copies() {
         ),
         ("BEGIN; {copy}; ROLLBACK; {drop}", false),
         ("{copy}; {every}; {drop}", false),
+        ("BEGIN; {every}; COMMIT; {drop}", false),
     ] {
         let script = text(&case.replace("{every}", "EXECUTE AS EVERY USER ({copy})"));
         admin.ok(SETUP).await;
@@ -203,6 +208,10 @@ async fn a_session_cannot_drop_what_its_copy_for_all_has_missed() {
         (COPY, changes, retypes, true),
         (fails, "SELECT 1", &corrects(""), false),
         (fails, "SELECT 1", &corrects("WHERE id > 5"), true),
+        (fails, "SELECT 1", &corrects("WHERE new <> ''"), true),
+        (COPY, changes, &corrects("|| new"), true),
+        (COPY, changes, &corrects("WHERE new IS NULL"), true),
+        (COPY, spares, &corrects("WHERE new IS NULL"), false),
         (
             fails,
             "EXECUTE AS USER 'bob' (DELETE FROM app.t)",
@@ -227,6 +236,60 @@ async fn a_session_cannot_drop_what_its_copy_for_all_has_missed() {
             session.batch_execute("ROLLBACK").await.unwrap();
             root(&cluster, 0).await.batch_execute(alone).await.unwrap();
         }
+    }
+}
+
+#[tokio::test]
+async fn a_session_that_goes_on_after_errors_keeps_the_values() {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    for (case, is_refused) in [
+        ("BEGIN; {every} ({copy} || 1 / 0); COMMIT; {drop}", true),
+        (
+            "BEGIN; {every} ({copy}); SELECT 1 / 0; COMMIT; {drop}",
+            true,
+        ),
+        ("{every} ({copy} || missing()); {drop}", true),
+        (
+            "{every} ({copy} || missing()); {every} ({copy}); {drop}",
+            false,
+        ),
+        (
+            "{every} ({copy}, missing = title); {every} ({copy}); {drop}",
+            false,
+        ),
+        ("EXECUTE AS USER 'bob' ({copy} || 1 / 0); {drop}", true),
+        (
+            "{every} (INSERT INTO app.other SELECT * FROM app.t); \
+             CREATE USER TABLE app.last (id INT PRIMARY KEY, title TEXT); {ann}; \
+             {every} (INSERT INTO app.last SELECT id, title FROM app.other); \
+             DROP TABLE app.other; DROP TABLE app.t",
+            true,
+        ),
+        (
+            "ALTER TABLE app.t ADD n INT; {every} (UPDATE app.t SET n = ascii(title)); \
+             ALTER TABLE app.t ALTER n TYPE BIGINT; {ann}; {drop}",
+            false,
+        ),
+    ] {
+        admin.ok(SETUP).await;
+        let (session, mut last) = (root(&cluster, 0).await, None);
+        for statement in text(&case.replace("{every}", WAY)).split("; ") {
+            if statement == "{ann}" {
+                admin
+                    .ok("EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (2))")
+                    .await;
+                continue;
+            }
+            let error = session.batch_execute(statement).await.err();
+            last = error.map(|of| {
+                of.as_db_error()
+                    .unwrap()
+                    .message()
+                    .starts_with("cannot drop")
+            });
+        }
+        assert_eq!(last, is_refused.then_some(true), "{case}");
     }
 }
 

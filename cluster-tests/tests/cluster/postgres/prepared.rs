@@ -1,12 +1,14 @@
 //! Statements that a driver prepares once, with the types of their parameters, and runs later.
 
-use cluster_tests::{Cluster, size};
+use cluster_tests::{Cluster, ROOT_PASSWORD, size};
 use serde_json::json;
+use tokio::net::TcpStream;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use crate::postgres::clients::root;
+use crate::postgres::wire::Account;
 
 /// Returns a client whose namespace has the table `t` with one row.
 async fn with_table(cluster: &Cluster, namespace: &str) -> Client {
@@ -227,4 +229,29 @@ async fn an_array_of_enum_values_keeps_them_in_all_places() {
                   RETURNING states::text";
     let row = client.query_one(update, &[&vec!["paid"]]).await.unwrap();
     assert_eq!(row.get::<_, &str>(0), "{paid}");
+}
+
+/// postgres.js prepares a statement again only if it has certainly not run.
+#[tokio::test]
+async fn the_error_of_an_outdated_statement_replaces_the_answer_to_its_bind() {
+    let cluster = Cluster::start(1).await;
+    let client = with_table(&cluster, "app").await;
+    let stream = TcpStream::connect(cluster.nodes()[0].pg).await.unwrap();
+    let mut wire = Account::new("root", ROOT_PASSWORD).log_in(stream).await;
+    let prepare: [(u8, &[u8]); 2] = [
+        (b'P', b"\0SELECT *, 1 / id FROM app.t\0\0\0"),
+        (b'D', b"S\0"),
+    ];
+    let run: [(u8, &[u8]); 2] = [(b'B', &[0; 8]), (b'E', &[0; 5])];
+    assert_eq!(wire.exchange(&prepare).await, "1tTZ");
+    assert_eq!(wire.exchange(&run).await, "2EZ");
+    client.batch_execute("UPDATE t SET id = 1").await.unwrap();
+    assert_eq!(wire.exchange(&run).await, "2DCZ");
+    client
+        .batch_execute("ALTER TABLE t ADD c INT")
+        .await
+        .unwrap();
+    assert_eq!(wire.exchange(&run).await, "EZ");
+    assert_eq!(wire.exchange(&prepare).await, "1tTZ");
+    assert_eq!(wire.exchange(&run).await, "2DCZ");
 }

@@ -57,6 +57,18 @@ impl Wire {
         self.send_bytes(&message).await;
     }
 
+    /// Sends messages and Sync at once. Returns the types of the messages in the response.
+    pub async fn exchange(&mut self, messages: &[(u8, &[u8])]) -> String {
+        let all = messages.iter().copied().chain([(b'S', &[][..])]);
+        let all = all.map(|(kind, content)| [&[kind][..], &length(content), content].concat());
+        self.send_bytes(&all.collect::<Vec<_>>().concat()).await;
+        let mut kinds = String::new();
+        while !kinds.ends_with('Z') {
+            kinds.push(self.receive().await.0);
+        }
+        kinds
+    }
+
     /// Receives a message. Returns its type and its content.
     async fn receive(&mut self) -> (char, Vec<u8>) {
         let kind = self.0.read_u8().await.unwrap();

@@ -15,15 +15,44 @@ use crate::plan::owners::{BaseTable, base_tables};
 /// A table that a statement reads, and the place that names it.
 pub(super) type Source<'m> = (&'m Mention, BaseTable);
 
-/// Returns the copies of the caller's rows that the session has put into a table from another one.
-fn copies_in<'a>(context: &Context<'a>, table: TableId) -> impl Iterator<Item = &'a Copied> {
+/// Returns the copies that the session has put into a table from another one, and that a statement
+/// for these owners passes on.
+fn copies_in<'a>(context: &Context<'a>, table: TableId, owners: &Owners) -> Vec<&'a Copied> {
+    let is_alike = |of: &Copied| match owners {
+        Owners::Caller(_) => matches!(of.owners, Owners::Caller(_)),
+        Owners::All => of.covers.is_some(),
+        Owners::Named(_) => false,
+    };
     let all = context.session.copies.iter();
-    all.filter(move |of| {
-        of.into == table && of.table != table && matches!(of.owners, Owners::Caller(_))
-    })
+    all.filter(|of| of.into == table && of.table != table && is_alike(of))
+        .collect()
 }
 
-/// Returns the tables that have owners, or from which a plain write can pass a copy on.
+/// Returns a record without columns for each column that a plain statement assigns.
+pub(super) fn skipped_by(
+    context: &Context<'_>,
+    mentions: &Mentions,
+    owners: &Owners,
+) -> Result<Vec<Copied>> {
+    let assigned = targets(context, mentions, None)?.into_iter();
+    let record = |target: Target<'_>| Copied {
+        table: target.table,
+        columns: Vec::new(),
+        into: target.table,
+        assigned: target.column,
+        is_condition: false,
+        fills_nulls: false,
+        owners: owners.clone(),
+        statement: None,
+        covers: None,
+    };
+    Ok(assigned
+        .filter(|of| of.column.is_some())
+        .map(record)
+        .collect())
+}
+
+/// Returns the tables that have owners, or from which a write can pass a copy on.
 pub(super) fn sources<'m>(
     context: &Context<'_>,
     mentions: &'m Mentions,
@@ -32,8 +61,7 @@ pub(super) fn sources<'m>(
     let mut sources = Vec::new();
     for mention in mentions.tables.iter().filter(|of| of.is_read) {
         for base in base_tables(context, &mention.name)? {
-            let passes_on = matches!(owners, Owners::Caller(_))
-                && copies_in(context, base.table.id).next().is_some();
+            let passes_on = !copies_in(context, base.table.id, owners).is_empty();
             if (base.table.kind.has_owner() || passes_on) && !base.table.is_relayed() {
                 sources.push((mention, base));
             }
@@ -126,11 +154,12 @@ pub(super) fn of_sources(
             if copy.columns.is_empty() {
                 continue;
             }
-            if matches!(owners, Owners::Caller(_)) && target.table != table.id {
-                for earlier in copies_in(context, table.id) {
+            if target.table != table.id {
+                for earlier in copies_in(context, table.id, owners) {
                     let passed_on = Copied {
                         table: earlier.table,
                         columns: earlier.columns.clone(),
+                        covers: earlier.covers,
                         ..copy.clone()
                     };
                     remember(&mut copies, [&passed_on]);

@@ -15,11 +15,13 @@ use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read};
 use types::SqlState;
 use types::command::CommandKind;
-use types::copies::{AT_COMMIT, Copied, Owners, WAY_TO_REWRITE, remember};
+use types::copies::{AT_COMMIT, Copied, NamedColumn, Owners, WAY_TO_REWRITE, remember};
+use types::ids::TableId;
 use types::job::JobWork;
 use types::schema::Table;
 
-use super::repetition::Repetition;
+use super::attempts;
+use super::repetition::{Repeated, Repetition, overwrites};
 use crate::plan::context::Context;
 use crate::plan::coverage;
 use crate::plan::draft::Plan;
@@ -137,7 +139,8 @@ pub(super) async fn check(
     let copies = copies_before(context, &losses)?;
     for loss in &losses {
         for (at, copy) in copies.iter().enumerate() {
-            if !loss.is_saved_by(copy) || is_replaced(loss, copy, &copies[at + 1..]) {
+            let corrections = corrections(loss, copy, &copies[at + 1..]);
+            if !loss.is_saved_by(copy) || corrections.iter().any(|of| !of.fills_nulls) {
                 continue;
             }
             let Some((into, assigned)) = target(context, copy, &losses)? else {
@@ -150,7 +153,8 @@ pub(super) async fn check(
                 }
                 (_, Some(since)) => {
                     if coverage::if_unwritten(context, copy.table, since)?.is_none() {
-                        check_writes(context, loss, copy, target).await?;
+                        let may_fail = !corrections.is_empty();
+                        check_writes(context, loss, (copy, may_fail), target).await?;
                     }
                     true
                 }
@@ -171,24 +175,20 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Returns true if a `later` UPDATE for all owners corrects such a copy, because it fills the same
-/// column from the loss. One that selects its rows by another column may only be the next part.
-fn is_replaced(loss: &Loss, copy: &Copied, later: &[Copied]) -> bool {
-    let selects = |of: &Copied| {
-        let mut all = later.iter();
-        all.any(|other| other.is_condition && other.statement == of.statement)
-    };
-    let replaces = |of: &Copied| {
+/// Returns the `later` copies for all owners that correct such a copy, because they fill the same
+/// column from the loss.
+fn corrections<'c>(loss: &Loss, copy: &Copied, later: &'c [Copied]) -> Vec<&'c Copied> {
+    let corrects = |of: &&Copied| {
         (of.into, &of.assigned) == (copy.into, &copy.assigned)
-            && of.covers.is_some()
+            && copy.covers.and(of.covers).is_some()
             && of.statement != copy.statement
             && loss.is_saved_by(of)
-            && !selects(of)
+            && overwrites(of)
     };
-    copy.covers.is_some() && copy.assigned.is_some() && later.iter().any(replaces)
+    later.iter().filter(corrects).collect()
 }
 
-/// Returns the copies of the session, with those of its jobs whose results it has not received.
+/// Returns the copies of the session, after those whose results it has not received.
 ///
 /// # Errors
 /// If any job is still copying one of the losses.
@@ -213,30 +213,43 @@ fn copies_before(context: &Context<'_>, losses: &[Loss]) -> Result<Vec<Copied>> 
             }
         }
     }
-    remember(&mut copies, session.copies);
-    Ok(copies)
+    let results = session.copies.iter().filter(|of| of.attempted().is_none());
+    remember(&mut copies, results);
+    let mut all = Vec::new();
+    for attempt in session.copies.iter().filter_map(Copied::attempted) {
+        all.extend(attempts::copies_of(context, attempt, &copies)?);
+    }
+    all.extend(copies);
+    Ok(all)
 }
 
 /// Checks a copy for all owners that has failed, or beside which another client has written.
+/// `may_fail` is true if a later copy has filled the rows that it has left.
 async fn check_writes(
     context: &Context<'_>,
     loss: &Loss,
-    copy: &Copied,
+    (copy, may_fail): (&Copied, bool),
     target: (&Table, Option<usize>),
 ) -> Result<()> {
-    let repetition = Repetition::of(context, copy, target)?;
+    let repetition = Repetition::of(context, (copy, &loss.table), target)?;
     let mut after = String::new();
     while let Some(owner) = next_owner(context.snapshot(), slice::from_ref(&loss.table), &after)? {
         let problem = match &repetition {
             None => Some("it cannot be repeated".to_owned()),
-            Some(repetition) => (repetition.differs_for(&owner).await?)
-                .then(|| format!("repeating it would fail or change a row of \"{owner}\"")),
+            Some(repetition) => match repetition.run_for(&owner).await? {
+                Repeated::Same => None,
+                Repeated::Failed if may_fail => None,
+                Repeated::Failed => Some(format!("repeating it would fail for \"{owner}\"")),
+                Repeated::Changed => {
+                    Some(format!("repeating it would change a row of \"{owner}\""))
+                }
+            },
         };
         if let Some(problem) = problem {
             let reason = format!(
                 "its copy by EXECUTE AS EVERY USER has failed, or the table was written since the \
-                 copy began, and {problem}. Copy again and DROP in one transaction. \
-                 {WAY_TO_REWRITE}. {TO_DISCARD}"
+                 copy began, and {problem}. In a new session or file, copy again and DROP in one \
+                 transaction. {WAY_TO_REWRITE}. {TO_DISCARD}"
             );
             return Err(loss.refusal(&reason).into());
         }
@@ -273,13 +286,14 @@ async fn check_owners(
         loss.column.is_none_or(|at| !row.values[at].is_null())
             && filled.is_none_or(|at| row.values[at].is_null())
     };
-    let repetition = Repetition::of(context, plain, (into, assigned))?;
+    let repetition = Repetition::of(context, (plain, &loss.table), (into, assigned))?;
+    let repetition = repetition.filter(|_| !builds_on_plain_write(plain, copies));
     let mut after = String::new();
     let mut is_complete = repetition.is_some();
     while let Some(owner) = next_owner(context.snapshot(), slice::from_ref(&loss.table), &after)? {
         let is_copied = match &repetition {
             _ if saved.contains(&owner.as_str()) => true,
-            Some(repetition) => !repetition.differs_for(&owner).await?,
+            Some(repetition) => repetition.run_for(&owner).await? == Repeated::Same,
             None => false,
         };
         if !is_copied && has_row(context.snapshot(), &loss.table, &owner, is_lost)? {
@@ -294,6 +308,24 @@ async fn check_owners(
         after = owner;
     }
     Ok(is_complete)
+}
+
+/// Returns true if a plain copy reads or changes what another plain statement has written.
+/// That one has skipped the other owners too, so a repetition for them would show nothing.
+fn builds_on_plain_write(plain: &Copied, copies: &[Copied]) -> bool {
+    let parts = || copies.iter().filter(|of| of.statement == plain.statement);
+    let is_used = |table: TableId, column: Option<&NamedColumn>| {
+        parts().any(|part| {
+            let reads = column.is_none_or(|of| part.columns.contains(of));
+            let changes = column.is_none_or(|of| part.assigned.as_ref() == Some(of));
+            (part.table == table && reads) || (part.into == table && changes)
+        })
+    };
+    copies.iter().any(|other| {
+        matches!(other.owners, Owners::Caller(_))
+            && other.statement != plain.statement
+            && is_used(other.into, other.assigned.as_ref())
+    })
 }
 
 fn has_row(

@@ -1,4 +1,4 @@
-//! Plans the UPDATE of a copy again, to find out whether it would change its column now.
+//! Plans the statement of a copy again, to find out whether it would change its column now.
 
 use std::sync::Arc;
 
@@ -10,16 +10,17 @@ use sql_functions::time_zone::{self, TimeZone};
 use sql_query::{RowAccess, SystemReason};
 use sql_syntax::parse::parse;
 use sql_syntax::statement::{InsertValue, Statement, Update};
-use sqlparser::ast::Ident;
+use sqlparser::ast::{Expr, Ident};
 use storage::keys::rows as keys;
 use types::command::CommandKind;
-use types::copies::{COPY_STATEMENT_MAX_BYTES, Copied, CopyStatement, Owners};
+use types::copies::{COPY_STATEMENT_MAX_BYTES, Copied, CopyStatement, NamedColumn, Owners};
 use types::ids::Version;
 use types::schema::Table;
 
 use crate::plan::context::{Context, may_act_as};
 use crate::plan::draft::Plan;
 use crate::plan::jobs::every_user::{decode_params, encode_params};
+use crate::plan::mentions::{Mentions, Place};
 
 /// Returns the record of the current statement with this text, unless it is too long.
 pub(super) fn record(context: &Context<'_>, text: &str) -> Option<CopyStatement> {
@@ -61,6 +62,36 @@ pub(super) fn text_of(update: &Update) -> Option<String> {
         .then_some(text)
 }
 
+/// Returns true if a copy is an UPDATE that gives its column a value in all rows, whatever value it
+/// had. With [`Copied::fills_nulls`], these are the rows in which it had none.
+pub(super) fn overwrites(copy: &Copied) -> bool {
+    let Some((stored, NamedColumn(_, name))) = copy.statement.as_ref().zip(copy.assigned.as_ref())
+    else {
+        return false;
+    };
+    let parsed = (stored.text.len() <= COPY_STATEMENT_MAX_BYTES).then(|| parse(&stored.text));
+    let Some(Ok([statement @ Statement::Update(update)])) = parsed.as_ref().map(|of| of.as_deref())
+    else {
+        return false;
+    };
+    let (mentions, value) = (Mentions::of(statement), Place::Value(name.clone()));
+    let mut written = mentions.tables.iter().filter(|of| of.written.is_some());
+    let has_all = match &update.selection {
+        None => update.from.is_empty(),
+        Some(condition) => copy.fills_nulls && matches!(condition, Expr::IsNull(_)),
+    };
+    has_all && !written.any(|of| mentions.uses(&value, of, name))
+}
+
+/// The result of repeating a copy for an owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeated {
+    Same,
+    /// It would give its column another value in a row.
+    Changed,
+    Failed,
+}
+
 /// A copy that can be repeated.
 pub(super) struct Repetition<'a> {
     context: &'a Context<'a>,
@@ -72,10 +103,11 @@ pub(super) struct Repetition<'a> {
 }
 
 impl<'a> Repetition<'a> {
-    /// Returns `None` unless the copy is an UPDATE whose names still have the same meaning.
+    /// Returns `None` unless the copy from `source` assigns a column, and its names still have the
+    /// same meaning.
     pub fn of(
         context: &'a Context<'a>,
-        copy: &'a Copied,
+        (copy, source): (&'a Copied, &Table),
         (into, assigned): (&'a Table, Option<usize>),
     ) -> Result<Option<Repetition<'a>>> {
         let Some((stored, column)) = copy.statement.as_ref().zip(assigned) else {
@@ -83,10 +115,12 @@ impl<'a> Repetition<'a> {
         };
         work::long()?;
         let parsed = (stored.text.len() <= COPY_STATEMENT_MAX_BYTES).then(|| parse(&stored.text));
-        let Some(Ok([update @ Statement::Update(_)])) = parsed.as_ref().map(|of| of.as_deref())
-        else {
+        let Some(Ok([update])) = parsed.as_ref().map(|of| of.as_deref()) else {
             return Ok(None);
         };
+        if !matches!(update, Statement::Update(_) | Statement::With(_)) {
+            return Ok(None);
+        }
         let repetition = Repetition {
             context,
             stored,
@@ -96,7 +130,13 @@ impl<'a> Repetition<'a> {
         };
         let inner = repetition.context_of(context.session.user, None);
         let now = super::columns::made_by(&inner, update, &Owners::All)?;
-        let is_same = now.iter().any(|of| of.has_columns_of(copy));
+        // A change of its type gives a column another id.
+        let meaning = |of: &Copied| {
+            let columns = Vec::from_iter(of.columns.iter().map(|of| of.position(source)));
+            let assigned = of.assigned.as_ref().and_then(|of| of.position(into));
+            (of.table, of.into, of.is_condition, columns, assigned)
+        };
+        let is_same = now.iter().any(|of| meaning(of) == meaning(copy));
         Ok(is_same.then_some(repetition))
     }
 
@@ -123,17 +163,18 @@ impl<'a> Repetition<'a> {
         }
     }
 
-    /// Returns true if the copy would fail for an owner, or give its column another value in a row.
-    pub async fn differs_for(&self, owner: &str) -> Result<bool> {
+    /// Plans the copy for an owner.
+    pub async fn run_for(&self, owner: &str) -> Result<Repeated> {
         let zone = self.stored.time_zone.as_deref().map(TimeZone::parse);
         let _zone = zone.transpose()?.unwrap_or(TimeZone::UTC).enter();
         match self.changes_rows_of(owner).await {
             Err(Failure::Refused(error)) if !error.retryable() => {
                 // This fails if the error was a cancel of the DROP.
                 work::step(1)?;
-                Ok(true)
+                Ok(Repeated::Failed)
             }
-            changes => changes,
+            Ok(true) => Ok(Repeated::Changed),
+            other => other.map(|_| Repeated::Same),
         }
     }
 

@@ -9,6 +9,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use mimalloc::MiMalloc;
 
@@ -19,6 +20,22 @@ thread_local! {
     /// The value of `HELD` above which an allocation calls `EXIT`.
     static CEILING: Cell<isize> = const { Cell::new(isize::MAX) };
     static EXIT: Cell<Option<Exit>> = const { Cell::new(None) };
+    /// The bytes that `SERVING_BYTES` still lacks, if this thread counts towards it.
+    static UNREPORTED: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+static SERVING_BYTES: AtomicU64 = AtomicU64::new(0);
+/// A thread adds to `SERVING_BYTES` in steps of this size, because all threads share it.
+const REPORTED_BYTES: u64 = 256 << 10;
+
+/// Makes the allocations of this thread count towards [`serving_bytes`].
+pub fn begin_serving() {
+    UNREPORTED.set(Some(0));
+}
+
+/// Returns the number of bytes that serving threads have allocated, also if they were freed again.
+pub fn serving_bytes() -> u64 {
+    SERVING_BYTES.load(Ordering::Relaxed)
 }
 
 /// A function that ends the process. It is `extern "C"` because an allocator must not unwind. It
@@ -60,6 +77,14 @@ fn exceeded() {
 #[inline]
 fn count(bytes: isize) {
     HELD.set(HELD.get().wrapping_add(bytes));
+    if let Some(unreported) = UNREPORTED.get() {
+        let mut unreported = unreported.wrapping_add(bytes.max(0) as u64);
+        if unreported >= REPORTED_BYTES {
+            SERVING_BYTES.fetch_add(unreported, Ordering::Relaxed);
+            unreported = 0;
+        }
+        UNREPORTED.set(Some(unreported));
+    }
 }
 
 /// Returns the size of a block. The conversion never fails, because no layout is larger than

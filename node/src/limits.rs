@@ -56,6 +56,8 @@ pub const FILE_UPLOAD_CHUNKS: usize = 2 + FILE_LATE_CHUNKS;
 /// Size of the buffer for reading a form. Beyond, if the headers of one part do not fit: 400
 /// `INVALID_INPUT`.
 pub const FORM_BUFFER_MAX_BYTES: usize = 256 * KIB;
+/// Size of the pieces in which a connection gets a download.
+pub const DOWNLOAD_PIECE_BYTES: usize = 64 * KIB;
 /// Longest pause of a client during an upload. Beyond: 504 `DEADLINE_EXCEEDED`.
 pub const FILE_UPLOAD_IDLE_MAX_MS: u64 = 30_000;
 

@@ -146,7 +146,7 @@ pub trait Calls: Send + Sync {
 }
 
 /// A request that can be read from the body of a call.
-pub trait Request: Sized + Send {
+pub trait Request: Sized + Send + 'static {
     /// Reads the request. Returns INVALID_INPUT if it is malformed.
     fn read(call: &Call) -> Result<Self>;
 }
@@ -172,13 +172,13 @@ pub fn schemas<T: ToSchema>() -> Schemas {
 /// A request in the form of a JSON object.
 pub struct Json<T>(pub T);
 
-impl<T: DeserializeOwned + Send> Request for Json<T> {
+impl<T: DeserializeOwned + Send + 'static> Request for Json<T> {
     fn read(call: &Call) -> Result<Json<T>> {
         call.json().map(Json)
     }
 }
 
-impl<T: DeserializeOwned + Send + ToSchema> ClientRequest for Json<T> {
+impl<T: DeserializeOwned + Send + ToSchema + 'static> ClientRequest for Json<T> {
     fn schemas() -> Schemas {
         schemas::<T>()
     }

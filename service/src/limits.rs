@@ -30,6 +30,12 @@ pub const RESPONSE_PIECE_BYTES: usize = 64 * KIB;
 /// user, because the size of a tree is known only afterwards. Beyond: they wait, and users take
 /// turns.
 pub const LONG_TEXTS_MAX: usize = 4;
+/// Number of commas up to which a thread that serves requests reads a body as JSON. Beyond: a
+/// thread of its user does.
+pub const INLINE_VALUES_MAX: usize = 16_384;
+/// Requests with many values that a node converts at the same time, at most one for each user.
+/// Beyond: they wait, and users take turns.
+pub const CONVERSIONS_MAX: usize = 8;
 /// Maximum number of writes in one request that appends to tables in memory. Beyond: 400
 /// `INVALID_INPUT`.
 pub const APPEND_WRITES_MAX: usize = 1_000;
@@ -149,6 +155,11 @@ pub const RESULT_STREAM_MAX_MS: u64 = 24 * 3_600_000;
 /// most half of it, and less while others use it. Beyond: 429 `RATE_LIMIT_EXCEEDED`, or 503
 /// `OVERLOADED` if none is free.
 pub const FILES_IN_FLIGHT_MAX_BYTES: usize = 256 * MIB;
+/// Longest time in which an upload or a download must move [`TRANSFER_STEP_BYTES`] once another
+/// user has found no memory. Beyond: it ends.
+pub const TRANSFER_STEP_MAX_MS: u64 = 5_000;
+/// See [`TRANSFER_STEP_MAX_MS`].
+pub const TRANSFER_STEP_BYTES: usize = 512 * KIB;
 /// Longest time until a majority has stored a chunk. Beyond: 503 `CLUSTER_UNAVAILABLE`.
 pub const FILE_CHUNK_STORE_MAX_MS: u64 = 15_000;
 /// Timeout for sending one chunk to another node, or for getting one from there. Also the timeout
@@ -386,6 +397,8 @@ pub const LIVE_MEMORY_MAX_BYTES: usize = 256 * MIB;
 /// Memory that the condition and the policies of a subscription can take before they count towards
 /// [`LIVE_MEMORY_MAX_BYTES`]. If they do not fit there: 429 `RATE_LIMIT_EXCEEDED`.
 pub const LIVE_QUERY_FREE_BYTES: usize = 32 * KIB;
+/// The same for the texts of its request, with the URL and the headers.
+pub const LIVE_TEXTS_FREE_BYTES: usize = 4 * KIB;
 /// Maximum number of subscriptions of one user that read at the same time on a node. Beyond: they
 /// wait for their turn.
 pub const LIVE_READS_PER_USER_MAX: usize = 2;

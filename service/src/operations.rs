@@ -112,7 +112,7 @@ where
     Services: AsRef<H::Service>,
 {
     Box::pin(async move {
-        let request = H::Request::read(context.call)?;
+        let request = (services.sql.read_body(context.call, H::Request::read)).await?;
         let topics = H::topics(&request)?;
         context.check_topics(topics).await?;
         let reply = H::run(services.as_ref(), request, context).await?;

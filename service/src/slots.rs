@@ -5,11 +5,17 @@
 //! authenticated users from being served. Users behind a proxy share its address only while they
 //! log in.
 
+mod pace;
+
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use types::limits::BODY_SMALL_BYTES;
 use types::{Error, ErrorCode, Result};
 
+pub use self::pace::Pace;
 use crate::limits::{
     ANONYMOUS_REQUESTS_MAX, BODIES_MAX_BYTES, FILES_IN_FLIGHT_MAX_BYTES, REQUESTS_IN_FLIGHT_MAX,
     SOCKETS_STARTING_MAX, SUBSCRIPTIONS_MAX,
@@ -29,6 +35,8 @@ pub struct Slots {
     /// Slots for WebSockets, and for those whose user is not known yet.
     sockets: Shares<String>,
     new_sockets: Shares<IpAddr>,
+    /// See [`Pace`].
+    refusals: Arc<AtomicU64>,
 }
 
 /// The slot of one request. Dropping it makes the slot free again.
@@ -47,6 +55,7 @@ pub enum Slot {
 pub struct Memory {
     limit: Shares<String>,
     taken: Option<Share<String>>,
+    refusals: Arc<AtomicU64>,
 }
 
 impl Slots {
@@ -59,6 +68,7 @@ impl Slots {
             files: Shares::of_users(FILES_IN_FLIGHT_MAX_BYTES, roles),
             sockets: Shares::of_users(SUBSCRIPTIONS_MAX, roles),
             new_sockets: Shares::new(SOCKETS_STARTING_MAX),
+            refusals: Arc::default(),
         }
     }
 
@@ -69,8 +79,8 @@ impl Slots {
         let share = share.map_err(|none| refused(none, "user"))?;
         Ok(Slot::User {
             share,
-            body: Memory::of(&self.bodies),
-            file: Memory::of(&self.files),
+            body: Memory::of(&self.bodies, &self.refusals),
+            file: Memory::of(&self.files, &self.refusals),
         })
     }
 
@@ -122,6 +132,14 @@ impl Slot {
         }
     }
 
+    /// Returns the measure for a transfer whose client may pause for `idle_max`.
+    pub fn pace(&self, idle_max: Duration) -> Pace {
+        match self {
+            Slot::User { file, .. } => Pace::new(Arc::clone(&file.refusals), idle_max),
+            Slot::Anonymous { .. } => Pace::new(Arc::default(), idle_max),
+        }
+    }
+
     /// Counts the memory for parts of files that the request sends or receives. Returns the errors
     /// of [`Slot::hold_body`].
     pub fn hold_file(&mut self, bytes: usize) -> Result<()> {
@@ -133,10 +151,11 @@ impl Slot {
 }
 
 impl Memory {
-    fn of(limit: &Shares<String>) -> Memory {
+    fn of(limit: &Shares<String>, refusals: &Arc<AtomicU64>) -> Memory {
         Memory {
             limit: limit.clone(),
             taken: None,
+            refusals: Arc::clone(refusals),
         }
     }
 
@@ -149,8 +168,12 @@ impl Memory {
                 Ok(())
             }),
         };
+        // A user's first slot is taken before the others.
+        if let Err(NoShare::AllTaken | NoShare::HasMany(1)) = grown {
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+        }
         grown.map_err(|none| match none {
-            NoShare::AllTaken => Error::new(
+            NoShare::AllTaken | NoShare::HasMany(1) => Error::new(
                 ErrorCode::Overloaded,
                 "this node has too little memory for more request bodies; try again later",
             ),

@@ -11,6 +11,7 @@ pub mod auth;
 pub mod backup;
 pub mod cluster;
 pub mod error;
+mod lists;
 pub mod results;
 pub mod sql;
 pub mod topics;

@@ -3,9 +3,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use types::limits::{PARAMS_MAX, STATEMENTS_MAX};
 use utoipa::ToSchema;
 
 use crate::error::SqlError;
+use crate::lists::{list, optional_list};
 use crate::results::ResultSet;
 use crate::topics::{Deliveries, PayloadFormat};
 
@@ -18,19 +20,23 @@ pub struct SqlRequest {
     /// Values of `$1`, `$2` and so on: null, boolean, number, string, or an array, which can also
     /// contain objects. Allowed with a single statement in `sql` only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_list::<_, _, PARAMS_MAX>")]
     #[schema(value_type = Option<Vec<Value>>)]
     pub params: Option<Vec<Param>>,
     /// Types of the parameters, such as `NUMERIC` or `DATE`, or null. A parameter without a type
     /// gets the type that its place in the statement requires. An integer becomes INT if it fits,
     /// or else BIGINT.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<_, _, PARAMS_MAX>")]
     pub param_types: Vec<Option<String>>,
     /// For each parameter that is an array: null, or the JSON text that replaces it where the
     /// statement needs one JSON value. The elements of a `JSONB[]` are texts, so the two differ.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<_, _, PARAMS_MAX>")]
     pub json_params: Vec<Option<String>>,
     /// Statements that each have their own parameters. They are committed together or not at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_list::<_, _, STATEMENTS_MAX>")]
     pub statements: Option<Vec<SqlStatement>>,
     /// Namespace for unqualified names in the statements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,14 +98,17 @@ pub struct SqlStatement {
     pub sql: String,
     /// Values of its `$1`, `$2` and so on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_list::<_, _, PARAMS_MAX>")]
     #[schema(value_type = Option<Vec<Value>>)]
     pub params: Option<Vec<Param>>,
     /// Types of its parameters, or null.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<_, _, PARAMS_MAX>")]
     pub param_types: Vec<Option<String>>,
     /// For each parameter that is an array: null, or the JSON text that replaces it where the
     /// statement needs one JSON value. The elements of a `JSONB[]` are texts, so the two differ.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<_, _, PARAMS_MAX>")]
     pub json_params: Vec<Option<String>>,
 }
 

@@ -194,6 +194,7 @@ fn take_row(
     literal: &mut String,
 ) -> Option<()> {
     let Some((length, of_rows)) = lengths.split_first() else {
+        let before = literal.len();
         match items.next().ok()?? {
             None => literal.push_str("NULL"),
             Some(bytes) => match values::from_binary(bytes, element)? {
@@ -201,7 +202,7 @@ fn take_row(
                 other => push_quoted(literal, &to_text(&cast(other, DataType::Text).ok()?)),
             },
         }
-        return Some(());
+        return sql::work::step(1 + (literal.len() - before) / 64).ok();
     };
     literal.push('{');
     for at in 0..*length {

@@ -39,7 +39,6 @@ use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use service::admission::Admission;
 use service::share::Shares;
-use sql::parse::split_traced;
 use sql::statement::SessionStatement;
 use tokio::sync::OnceCell;
 use types::limits::BODY_SMALL_BYTES;
@@ -261,7 +260,7 @@ impl SimpleQueryHandler for Handler {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         let session = session(client)?;
-        let statements = long_texts::read(&message.query, split_traced).await;
+        let statements = long_texts::split(&session.client, &message.query).await;
         let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         if statements.is_empty() {
             let empty = EmptyQueryResponse::new();

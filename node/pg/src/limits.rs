@@ -32,7 +32,3 @@ pub const PG_COPY_PAGE_BYTES: usize = 8 * MIB;
 
 /// Interval at which a client's node tells the leader that a session with advisory locks exists.
 pub const LOCK_SESSION_INTERVAL_MS: u64 = 5_000;
-
-/// Texts of PostgreSQL clients that are longer than `SQL_INLINE_MAX_BYTES`, and that one node
-/// splits into statements at the same time. Beyond: they wait, in the order of their arrival.
-pub const PG_LONG_TEXTS_MAX: usize = 2;

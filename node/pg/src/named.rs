@@ -13,6 +13,7 @@ use sql::{Param, TimeZone};
 use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState};
 
+use super::calls::Client;
 use super::memory::{Held, Memory};
 use super::statement::ChosenTypes;
 use super::{long_texts, parameters, values};
@@ -98,7 +99,12 @@ impl Named {
     /// # Errors
     /// INVALID_SQL if the statement has more or fewer parameters, TYPE_MISMATCH if a text is not a
     /// value of the parameter's type, and those of [`check_zone`].
-    pub async fn params(&self, texts: Vec<Option<String>>, zone: &TimeZone) -> Result<Vec<Param>> {
+    pub async fn params(
+        &self,
+        client: &Client,
+        texts: Vec<Option<String>>,
+        zone: &TimeZone,
+    ) -> Result<Vec<Param>> {
         check_zone(&self.time_zone, zone, &self.text)?;
         if texts.len() != self.params.len() {
             let message = format!(
@@ -112,7 +118,8 @@ impl Named {
         let nulls = nulls
             .map(|(text, of)| parameters::declared_type(of.as_ref().filter(|_| text.is_none())?));
         let nulls: Vec<_> = nulls.collect();
-        let nulls = long_texts::read(&self.text, |text| declared_params(text, &nulls, true)).await;
+        let declared = move |text: &str| declared_params(text, &nulls, true);
+        let nulls = long_texts::read(client, &self.text, declared).await?;
         let _zone = zone.enter();
         let params = texts.into_iter().zip(&self.params).enumerate();
         let params = params.map(|(at, (text, of))| {
@@ -131,16 +138,17 @@ impl Named {
 }
 
 /// Returns the types that PREPARE gives to parameters.
-pub async fn chosen_types(statement: &PrepareStatement) -> ChosenTypes {
-    let declared = |text| declared_params(text, &statement.params, false);
-    ChosenTypes {
+pub async fn chosen_types(client: &Client, statement: &PrepareStatement) -> Result<ChosenTypes> {
+    let params = statement.params.clone();
+    let declared = move |text: &str| declared_params(text, &params, false);
+    Ok(ChosenTypes {
         values: statement
             .params
             .iter()
             .map(|of| Some((*of)?.data_type))
             .collect(),
-        declared: long_texts::read(&statement.text, declared).await,
-    }
+        declared: long_texts::read(client, &statement.text, declared).await?,
+    })
 }
 
 /// Checks that a prepared statement still has the same meaning after a change of the time zone.

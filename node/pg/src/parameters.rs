@@ -1,14 +1,58 @@
 //! Parameters of statements.
 
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
-use sql::param::DeclaredType;
+use sql::param::{DeclaredType, TypeText};
 use sql::values::cast;
 use sql::values::datetime::is_relative as is_relative_time;
+use sql::{Param, TimeZone};
 use types::Result;
+use types::limits::DEADLINE_DEFAULT_MS;
 use types::value::{DataType, ElementType, Value};
 
+use super::calls::Client;
 use super::{arrays, values};
+
+/// A parameter as its client has sent it.
+pub struct Given {
+    /// `None` for NULL.
+    pub bytes: Option<Bytes>,
+    pub format: FieldFormat,
+    pub of: Type,
+    /// The type that it carries.
+    pub declared: Option<TypeText>,
+}
+
+/// Reads the parameters of a statement, on a thread of their user unless that is brief.
+///
+/// # Errors
+/// Those of [`read`], and those of a statement that waits for a thread or has too little memory.
+pub async fn read_all(client: &Client, given: Vec<Given>, zone: TimeZone) -> Result<Vec<Param>> {
+    fn convert((given, zone): &(Vec<Given>, TimeZone)) -> Result<Vec<Param>> {
+        let _zone = zone.enter();
+        let all = given.iter().map(|given| {
+            let sent_bytes = given.bytes.as_ref().map_or(0, Bytes::len);
+            if values::data_type(&given.of).is_some_and(has_own_values) {
+                sql::work::step_over(sent_bytes * size_of::<Value>())?;
+            }
+            let value = read(given.bytes.as_deref(), given.format, &given.of);
+            // An array that exceeds the user's memory is not invalid.
+            sql::work::step(0)?;
+            let (value, declared) = (value?, given.declared.clone());
+            sql::work::step_converted(&value, sent_bytes)?;
+            Ok(Param { value, declared })
+        });
+        all.collect()
+    }
+
+    let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+    let edge = client.admission.opened(deadline).await?;
+    let (sql, caller) = (edge.dispatcher.sql(), (&*client.caller.user, deadline));
+    sql.convert(caller, (given, zone), convert).await
+}
 
 /// Reads a parameter of type `of`.
 ///

@@ -14,10 +14,10 @@ use pgwire::api::{ClientInfo, Type};
 use pgwire::error::PgWireResult;
 use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
+use sql::TimeZone;
 use sql::param::TypeText;
-use sql::parse::{ParamUse, declared_params, param_uses, split_traced};
+use sql::parse::{ParamUse, declared_params, param_uses};
 use sql::statement::SessionStatement;
-use sql::{Param, TimeZone};
 use tokio::sync::OnceCell;
 use types::trace::TraceParent;
 use types::{Error, ErrorCode, limits};
@@ -178,10 +178,11 @@ impl Prepared {
     }
 
     /// Returns how the statement uses the parameter at a position.
-    async fn use_of(&self, at: usize) -> ParamUse {
-        let find = || long_texts::read(&self.text, param_uses);
-        let uses = self.uses.get_or_init(find).await;
-        uses.get(&(at + 1)).copied().unwrap_or_default()
+    async fn use_of(&self, session: &Session, at: usize) -> PgWireResult<ParamUse> {
+        let find = || long_texts::read(&session.client, &self.text, param_uses);
+        let uses = self.uses.get_or_try_init(find).await;
+        let uses = uses.map_err(|error| errors::of(&error))?;
+        Ok(uses.get(&(at + 1)).copied().unwrap_or_default())
     }
 
     /// Returns the types with which the values of a portal are read.
@@ -204,7 +205,7 @@ impl Prepared {
             if types[at] != Type::UNKNOWN || !(may_repeat || is_boolean || value.is_none()) {
                 continue;
             }
-            let used = self.use_of(at).await;
+            let used = self.use_of(session, at).await?;
             let needs_type = used.shares_type
                 || match value {
                     Some(text) => used.is_repeated && parameters::depends_on_type(text),
@@ -237,16 +238,17 @@ impl Prepared {
     /// arrays that got their type from another place.
     async fn declared_for(
         &self,
+        session: &Session,
         given: &[Option<Bytes>],
         types: &[Type],
-    ) -> BTreeMap<usize, TypeText> {
+    ) -> PgWireResult<BTreeMap<usize, TypeText>> {
         let (mut nulls, mut arrays) = (Vec::new(), Vec::new());
         for (at, value) in given.iter().enumerate() {
             let is_array = self.is_inferred_array(at, &types[at]);
             if value.is_some() && !is_array {
                 continue;
             }
-            let used = self.use_of(at).await;
+            let used = self.use_of(session, at).await?;
             let list = if used.is_calculated && is_array && used.shares_type {
                 &mut arrays
             } else if used.is_calculated && value.is_none() {
@@ -258,14 +260,15 @@ impl Prepared {
             list.push(parameters::declared_type(&types[at]));
         }
         if nulls.is_empty() && arrays.is_empty() {
-            return BTreeMap::new();
+            return Ok(BTreeMap::new());
         }
-        let declared = |text| {
+        let declared = move |text: &str| {
             let mut all = declared_params(text, &arrays, false);
             all.append(&mut declared_params(text, &nulls, true));
             all
         };
-        long_texts::read(&self.text, declared).await
+        let declared = long_texts::read(&session.client, &self.text, declared).await;
+        declared.map_err(|error| errors::of(&error))
     }
 
     /// Returns true for an array whose type the client has not chosen. Arrays of enum values do not
@@ -298,18 +301,18 @@ impl Prepared {
             self.description(session).await?;
         }
         let types = self.types_for(session, &portal.parameters).await?;
-        let more = self.declared_for(&portal.parameters, &types).await;
-        let params = {
-            let _zone = time_zone.enter();
-            let given = portal.parameters.iter().enumerate();
-            let params = given.map(|(at, bytes)| {
-                Ok(Param {
-                    value: parameters::read(bytes.as_deref(), format(at), &types[at])?,
-                    declared: self.declared.get(&at).or(more.get(&at)).cloned(),
-                })
-            });
-            params.collect::<types::Result<_>>()
-        };
+        let more = self
+            .declared_for(session, &portal.parameters, &types)
+            .await?;
+        let given = portal.parameters.iter().zip(types).enumerate();
+        let given = given.map(|(at, (bytes, of))| parameters::Given {
+            bytes: bytes.clone(),
+            format: format(at),
+            of,
+            declared: self.declared.get(&at).or(more.get(&at)).cloned(),
+        });
+        let given = given.collect();
+        let params = parameters::read_all(&session.client, given, time_zone).await;
         let params = params.map_err(|error| errors::of(&error))?;
         let mut outcome = session.run_sent(sent, params).await?;
         if let Outcome::Rows(result, _) = &mut outcome {
@@ -362,21 +365,23 @@ impl QueryParser for Preparer {
                 message,
             )));
         }
-        let statements = long_texts::read(text, split_traced).await;
+        let session = session(client)?;
+        let statements = long_texts::split(&session.client, text).await;
         let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         let chosen: Vec<_> = self.oids.iter().copied().map(values::known).collect();
         let declared = chosen
             .iter()
             .map(|of| parameters::declared_type(of.as_ref()?));
         let declared: Vec<_> = declared.collect();
-        let carried = |statement| declared_params(statement, &declared, false);
+        let carried = move |statement: &str| declared_params(statement, &declared, false);
         match statements.as_slice() {
             [] => Ok(None),
             [statement] => Ok(Some(Arc::new(Prepared {
                 text: (*statement).to_owned(),
-                declared: long_texts::read(statement, carried).await,
+                declared: (long_texts::read(&session.client, statement, carried).await)
+                    .map_err(|error| errors::of(&error))?,
                 chosen,
-                time_zone: session(client)?.time_zone().await,
+                time_zone: session.time_zone().await,
                 description: OnceCell::new(),
                 inferred: OnceCell::new(),
                 uses: OnceCell::new(),

@@ -54,7 +54,8 @@ use super::statement::{Action, ChosenTypes, Part, Sent};
 
 /// The session of one connection.
 pub struct Session {
-    client: Client,
+    /// The user, and the way to the services.
+    pub client: Client,
     /// Tells when the client cancels the running statement.
     cancel: Option<Arc<ConnectionHandle>>,
     /// The process id that the client knows for its connection.
@@ -344,8 +345,8 @@ impl Session {
         };
         if !request.declared.is_empty() && !self.client.carries_types() {
             let declared = std::mem::take(&mut request.declared);
-            let typed = |text| with_casts(text, |at| declared.get(&at));
-            request.sql = long_texts::read(text, typed).await;
+            let typed = move |text: &str| with_casts(text, |at| declared.get(&at));
+            request.sql = long_texts::read(&self.client, text, typed).await?;
         }
         let call = call(Describe::OPERATION, &request)?;
         let deadline = state.chosen.timeouts.deadline(DEADLINE_DEFAULT_MS);
@@ -676,8 +677,8 @@ impl Session {
                 .iter_mut()
                 .map(|param| param.declared.take());
             let declared: Vec<_> = declared.collect();
-            let typed = |text| with_casts(text, |at| declared.get(at)?.as_ref());
-            statement.text = long_texts::read(sent.text, typed).await;
+            let typed = move |text: &str| with_casts(text, |at| declared.get(at)?.as_ref());
+            statement.text = long_texts::read(&self.client, sent.text, typed).await?;
             statement.parsed = None;
         }
         let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());

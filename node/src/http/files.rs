@@ -4,25 +4,31 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::pin::pin;
+use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use http_range_header::{RangeUnsatisfiableError, parse_range_header};
 use service::admission::Credential;
 use service::files::{DOWNLOAD, Download, DownloadRequest};
 use service::slots::Slot;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use types::file::hex;
-use types::limits::FILE_CHUNK_BYTES;
+use types::limits::{FILE_CHUNK_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
 use wire::headers;
 
 use super::call::Incoming;
-use super::front::Front;
+use super::front::{Edge, Front};
 use super::routes::{Parameters, bad_url};
+use super::unsent::counted_events;
+use crate::limits::DOWNLOAD_PIECE_BYTES;
 
 /// The variable parts of the path: namespace, table, `sub` and `id`.
 type Named = Result<Path<(String, String, String, String)>, PathRejection>;
@@ -59,7 +65,7 @@ pub async fn download(
             let size = usize::try_from(file.record().size).unwrap_or(usize::MAX);
             slot.hold_file(size.min(FILE_CHUNK_BYTES))?;
             let index = file.index();
-            let mut response = send(file, headers, slot).await?;
+            let mut response = send(file, headers, slot, &edge).await?;
             let map = response.headers_mut();
             map.insert(headers::NODE, HeaderValue::from(edge.node_id));
             map.insert(headers::INDEX, HeaderValue::from(index));
@@ -103,9 +109,9 @@ enum Part {
     OutOfRange,
 }
 
-/// Returns the response with the part that the client asks for. It keeps `slot` until the last
-/// byte was sent.
-async fn send(file: Download, asked: &HeaderMap, slot: Slot) -> Result<Response> {
+/// Returns the response with the part that the client asks for. It keeps `slot` until the
+/// connection has the last byte.
+async fn send(file: Download, asked: &HeaderMap, slot: Slot, edge: &Edge) -> Result<Response> {
     let record = file.record();
     let (size, etag) = (record.size, format!("\"{}\"", hex(&record.sha256)));
     let disposition = format!("inline; filename*=UTF-8''{}", encoded(&record.name));
@@ -139,11 +145,45 @@ async fn send(file: Download, asked: &HeaderMap, slot: Slot) -> Result<Response>
     };
     let length = (range.end - range.start).to_string();
     headers.push((header::CONTENT_LENGTH, length));
-    let content = file.read(range).await?.map(move |bytes| {
-        let _until_the_end = &slot;
-        bytes.inspect_err(|error| tracing::warn!(%error, "download interrupted"))
+    let (content, user) = (file.read(range).await?, slot.user().to_owned());
+    let (sender, pieces) = mpsc::channel(1);
+    let locked_out = edge.dispatcher.until_locked_out(&user);
+    // The body is not polled while its client reads nothing, so it could not end itself then.
+    tokio::spawn(async move {
+        let sent = tokio::select! {
+            biased;
+            error = locked_out => Err(error),
+            () = sender.closed() => Ok(()),
+            sent = pass_on(content, &sender, slot) => sent,
+        };
+        if let Err(error) = sent {
+            tracing::warn!(%error, "download interrupted");
+            // Without the error, the body would end as if it were complete.
+            drop(sender.send(Err(error)).await);
+        }
     });
-    Ok(response(status, headers, Body::from_stream(content)))
+    let body = Body::from_stream(ReceiverStream::new(pieces));
+    Ok(response(status, headers, counted_events(body, edge, user)))
+}
+
+/// Gives the connection copies of small pieces, so that it keeps no chunk in memory.
+async fn pass_on(
+    content: impl Stream<Item = Result<Bytes>>,
+    body: &mpsc::Sender<Result<Bytes>>,
+    slot: Slot,
+) -> Result<()> {
+    let pace = slot.pace(Duration::from_millis(RESULT_STALL_MAX_MS));
+    let mut content = pin!(content);
+    while let Some(chunk) = content.next().await {
+        for piece in chunk?.chunks(DOWNLOAD_PIECE_BYTES) {
+            let Ok(room) = pace.wait_for(body.reserve()).await? else {
+                return Ok(());
+            };
+            room.send(Ok(Bytes::copy_from_slice(piece)));
+            pace.moved(piece.len());
+        }
+    }
+    Ok(())
 }
 
 fn response(status: StatusCode, headers: Vec<(HeaderName, String)>, body: Body) -> Response {

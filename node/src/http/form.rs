@@ -3,6 +3,7 @@
 //! The parts are `sql`, `params`, `param_types`, `namespace_id` and, for each `FILE('NAME')` in the
 //! statement, `file:NAME`. A file is stored while it arrives, so it is never in memory as a whole.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,20 +16,24 @@ use futures::{Stream, StreamExt};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Body as HttpBody;
 use multer::{Field, Multipart};
+use serde_json::value::{RawValue, to_raw_value};
 use service::call::Call;
-use service::consensus::{stopping, too_late};
+use service::consensus::too_late;
 use service::dispatch::Dispatcher;
 use service::files::Upload;
-use service::slots::Slot;
-use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS};
+use service::slots::{Pace, Slot};
+use tokio::sync::Notify;
+use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
-use wire::sql::SqlRequest;
 
 use super::call::Incoming;
 use crate::limits::{self, LABEL_MAX_BYTES};
 
 /// The part with this prefix and a name is the file `FILE('name')`.
 const FILE_PREFIX: &str = "file:";
+
+/// The fields of a SQL request, each as JSON.
+type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// A SQL request that arrived as a form.
 pub struct Form {
@@ -63,11 +68,24 @@ pub async fn receive(
         true => deadline.at(),
         false => Instant::now() + Duration::from_millis(FILE_UPLOAD_MAX_MS),
     };
-    let receive = read(incoming, boundary, body, slot, dispatcher);
+    // The state of this node may be stale until the first file has checked the account.
+    let (user, checked) = (slot.user().to_owned(), Notify::new());
+    let receive = async {
+        let locked_out = async {
+            checked.notified().await;
+            dispatcher.until_locked_out(&user).await
+        };
+        tokio::select! {
+            biased;
+            error = locked_out => Err(error),
+            read = read(incoming, boundary, body, slot, (dispatcher, &checked)) => read,
+        }
+    };
     let received = tokio::time::timeout_at(until.into(), receive).await;
     let (request, upload) =
         received.unwrap_or_else(|_| Err(too_late("timed out while reading the request body")))?;
     let body = serde_json::to_vec(&request).map_err(|error| malformed(&error))?;
+    slot.hold_body(body.len())?;
     Ok(Form {
         body: body.into(),
         upload,
@@ -84,18 +102,19 @@ async fn read(
     boundary: String,
     body: &mut Body,
     slot: &mut Slot,
-    dispatcher: &Dispatcher,
-) -> Result<(SqlRequest, Option<Upload>)> {
-    let ahead = &AtomicUsize::new(0);
+    (dispatcher, checked): (&Dispatcher, &Notify),
+) -> Result<(Fields, Option<Upload>)> {
+    let ahead = &Ahead {
+        bytes: AtomicUsize::new(0),
+        pace: slot.pace(Duration::from_millis(limits::FILE_UPLOAD_IDLE_MAX_MS)),
+    };
     let source = ReadAhead {
         body: &mut *body,
         ahead,
     };
     let mut form = Multipart::new(source, boundary);
-    let mut request = SqlRequest {
-        sql: Some(String::new()),
-        ..SqlRequest::default()
-    };
+    let mut request = Fields::new();
+    set_part(&mut request, "sql", String::new())?;
     let mut upload: Option<Upload> = None;
     let mut text_bytes = 0;
     while let Some(mut part) = next(ahead, |cx| form.poll_next_field(cx)).await? {
@@ -107,7 +126,9 @@ async fn read(
                     let most = limits::FILE_UPLOAD_CHUNKS * FILE_CHUNK_BYTES;
                     slot.hold_file(incoming.content_length().unwrap_or(most).min(most))?;
                     let deadline = incoming.deadline()?;
-                    dispatcher.receive_files(slot.user(), deadline).await?
+                    let files = dispatcher.receive_files(slot.user(), deadline).await?;
+                    checked.notify_one();
+                    files
                 }
             };
             if files.has(name) {
@@ -143,29 +164,28 @@ async fn read(
         set_part(&mut request, &part_name, text)?;
     }
     drop(form);
-    read_rest(body).await?;
-    if let Some(files) = &upload {
-        check_names(files, request.sql.as_deref().unwrap_or_default()).await?;
-    }
+    read_rest(body, &ahead.pace).await?;
     Ok((request, upload))
 }
 
-/// Adds a part that is no file to the request.
-fn set_part(request: &mut SqlRequest, name: &str, text: String) -> Result<()> {
-    let not_json = |error: serde_json::Error| malformed(&format!("the part {name}: {error}"));
-    match name {
-        "sql" => request.sql = Some(text),
-        "namespace_id" => request.namespace_id = Some(text),
-        "params" => request.params = serde_json::from_str(&text).map_err(not_json)?,
-        "json_params" => request.json_params = serde_json::from_str(&text).map_err(not_json)?,
-        "param_types" => request.param_types = serde_json::from_str(&text).map_err(not_json)?,
+/// Adds a part that is no file to the request. The SQL service reads the values in it.
+fn set_part(request: &mut Fields, name: &str, text: String) -> Result<()> {
+    let json = match name {
+        "sql" if text.len() > SQL_MAX_BYTES => {
+            let message = format!("the SQL text is longer than {SQL_MAX_BYTES} bytes");
+            return Err(Error::new(ErrorCode::InvalidSql, message));
+        }
+        "sql" | "namespace_id" => to_raw_value(&text),
+        "params" | "json_params" | "param_types" => RawValue::from_string(text),
         _ => {
             return Err(malformed(&format!(
                 "unknown part {name:?}; the parts are sql, params, param_types, json_params, \
                  namespace_id and file:NAME"
             )));
         }
-    }
+    };
+    let json = json.map_err(|error| malformed(&format!("the part {name}: {error}")))?;
+    request.insert(name.to_owned(), json);
     Ok(())
 }
 
@@ -182,42 +202,28 @@ fn labels(field: &Field<'_>, part: &str) -> Result<(String, String)> {
     Ok((name, mime))
 }
 
-/// Returns INVALID_INPUT if the statement does not refer to one of the files.
-async fn check_names(files: &Upload, statement: &str) -> Result<()> {
-    let text = statement.to_owned();
-    // Parse on a thread that may block, because a long text would keep a thread of the runtime busy
-    // for too long.
-    let named = tokio::task::spawn_blocking(move || sql::file_names(&text)).await;
-    let named = named.map_err(|_| stopping())??;
-    match files.parts().find(|part| !named.contains(*part)) {
-        Some(unused) => {
-            let message = format!("the statement does not contain FILE('{unused}')");
-            Err(malformed(&message))
-        }
-        None => Ok(()),
-    }
-}
-
 /// Reads what follows the form, so that the connection can be used again.
-async fn read_rest(body: &mut Body) -> Result<()> {
+async fn read_rest(body: &mut Body, pace: &Pace) -> Result<()> {
     let mut rest = Limited::new(body, limits::FORM_BUFFER_MAX_BYTES);
-    while let Some(frame) = in_time(rest.frame()).await? {
+    while let Some(frame) = pace.wait_for(rest.frame()).await? {
         frame.map_err(|error| malformed(&error))?;
     }
     Ok(())
 }
 
 /// Returns the next bytes of a part, or `None` at its end.
-async fn chunk(ahead: &AtomicUsize, part: &mut Field<'_>) -> Result<Option<Bytes>> {
+async fn chunk(ahead: &Ahead, part: &mut Field<'_>) -> Result<Option<Bytes>> {
     let polled = |cx: &mut Context<'_>| part.poll_next_unpin(cx).map(Option::transpose);
     let bytes = next(ahead, polled).await?;
-    ahead.fetch_sub(bytes.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+    let length = bytes.as_ref().map_or(0, Bytes::len);
+    ahead.bytes.fetch_sub(length, Ordering::Relaxed);
+    ahead.pace.moved(length);
     Ok(bytes)
 }
 
 /// Waits for the parser's next result.
 async fn next<T>(
-    ahead: &AtomicUsize,
+    ahead: &Ahead,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<multer::Result<T>>,
 ) -> Result<T> {
     let polled = poll_fn(|cx| match poll(cx) {
@@ -225,14 +231,7 @@ async fn next<T>(
         Poll::Pending if is_full(ahead) => Poll::Ready(Err(malformed("a header is too long"))),
         polled => polled.map_err(|error| malformed(&error)),
     });
-    in_time(polled).await?
-}
-
-/// Returns DEADLINE_EXCEEDED if the client pauses for too long.
-async fn in_time<T>(next: impl Future<Output = T>) -> Result<T> {
-    let idle = Duration::from_millis(limits::FILE_UPLOAD_IDLE_MAX_MS);
-    let next = tokio::time::timeout(idle, next).await;
-    next.map_err(|_| too_late("the client paused for too long while it sent the request"))
+    ahead.pace.wait_for(polled).await?
 }
 
 fn malformed(problem: &(impl std::fmt::Display + ?Sized)) -> Error {
@@ -243,12 +242,18 @@ fn malformed(problem: &(impl std::fmt::Display + ?Sized)) -> Error {
 /// stream pauses while the buffer is full.
 struct ReadAhead<'a> {
     body: &'a mut Body,
-    /// Number of bytes in the parser's buffer: received and not yet returned.
-    ahead: &'a AtomicUsize,
+    ahead: &'a Ahead,
 }
 
-fn is_full(ahead: &AtomicUsize) -> bool {
-    ahead.load(Ordering::Relaxed) >= limits::FORM_BUFFER_MAX_BYTES
+/// The progress of a form.
+struct Ahead {
+    /// Number of bytes in the parser's buffer: received and not yet returned.
+    bytes: AtomicUsize,
+    pace: Pace,
+}
+
+fn is_full(ahead: &Ahead) -> bool {
+    ahead.bytes.load(Ordering::Relaxed) >= limits::FORM_BUFFER_MAX_BYTES
 }
 
 impl Stream for ReadAhead<'_> {
@@ -266,7 +271,7 @@ impl Stream for ReadAhead<'_> {
             };
             // Trailers are ignored.
             if let Ok(data) = frame.into_data() {
-                self.ahead.fetch_add(data.len(), Ordering::Relaxed);
+                self.ahead.bytes.fetch_add(data.len(), Ordering::Relaxed);
                 return Poll::Ready(Some(Ok(data)));
             }
         }

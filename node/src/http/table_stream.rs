@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, State};
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::Response;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -43,8 +43,10 @@ pub async fn stream(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     table: Named,
     query: Parameters,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Response {
+    let head_bytes = head_bytes(&uri, &headers);
     let given = topic_query(table, query);
     let mut pairs = given.iter().flat_map(|(_, pairs)| pairs);
     let ticket = pairs.find(|(name, _)| name == "ticket");
@@ -61,6 +63,7 @@ pub async fn stream(
         Box::pin(async move {
             // An error in the request is reported only after the caller has been authenticated.
             let subscription = edge.dispatcher.open(*call, request?).await?;
+            let subscription = subscription.with_head(head_bytes)?;
             // Free the slot of the request. Subscriptions have their own limit.
             drop(slot);
             let index = subscription.opened_at();
@@ -75,9 +78,11 @@ pub async fn stream(
 pub async fn several(
     State(front): State<Front>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    uri: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
+    let head_bytes = head_bytes(&uri, &headers);
     let incoming = Incoming {
         operation: FOLLOW_TABLES,
         headers,
@@ -87,12 +92,15 @@ pub async fn several(
     let opened = front.open_stream_of(&incoming, None, content, |edge, call, slot| {
         // Box this future, because the connection would keep its memory.
         Box::pin(async move {
-            let request: TablesStreamRequest = call.json()?;
+            let sql = edge.dispatcher.sql();
+            let request: TablesStreamRequest = sql.read_body(&call, |call| call.json()).await?;
             let openings = edge.dispatcher.open(*call, request).await?;
             // The request keeps its slot until all of its subscriptions have opened.
             let slot = Arc::new(slot);
+            let each_bytes = head_bytes / openings.subscriptions.len();
             let numbered = |(number, opening): (usize, Opening)| {
                 let slot = Arc::clone(&slot);
+                let opening = opening.map(move |opened| opened?.with_head(each_bytes));
                 (Some(number), opening.inspect(move |_| drop(slot)).boxed())
             };
             let all = openings.subscriptions.into_iter().enumerate().map(numbered);
@@ -100,6 +108,13 @@ pub async fn several(
         })
     });
     opened.await
+}
+
+fn head_bytes(uri: &Uri, headers: &HeaderMap) -> usize {
+    let lines = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len());
+    uri.query().map_or(0, str::len) + lines.sum::<usize>()
 }
 
 fn request(

@@ -46,8 +46,8 @@ fn has_only_read(reply: &Reply, incoming: &Incoming) -> bool {
         && response.results.iter().all(is_query)
 }
 
-/// Returns the same stream of events. It breaks off at an event that does not fit into the user's
-/// memory, and its client can resume it there.
+/// Returns the same stream of events or pieces. It breaks off at one that does not fit into the
+/// user's memory, and its client can resume it there.
 pub fn counted_events(events: Body, edge: &Edge, user: String) -> Body {
     let responses = edge.dispatcher.sql().responses().clone();
     let pieces = move |event: Bytes| {

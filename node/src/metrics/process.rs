@@ -24,6 +24,10 @@ const STARTED: Family = Family::gauge(
     "process_start_time_seconds",
     "Time at which the process started, in seconds since 1970.",
 );
+const SERVING: Family = Family::counter(
+    "duet_serving_allocated_bytes_total",
+    "Memory that the threads which serve all users have allocated.",
+);
 
 /// Clock ticks per second in `/proc`. It is 100 on all supported Linux systems.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -31,6 +35,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Writes the metrics about the process. Omits values that the system does not provide.
 pub fn render(text: &mut Text) {
     let read = |name: &str| fs::read_to_string(format!("/proc/{name}")).unwrap_or_default();
+    text.one(&SERVING, heap::serving_bytes());
     let stat = Stat::parse(&read("self/stat"));
     if let Some(stat) = &stat {
         text.one(&CPU, stat.cpu_ticks as f64 / TICKS_PER_SECOND);

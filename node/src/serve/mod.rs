@@ -83,6 +83,7 @@ fn start_runtimes(config: Config) -> Result<(), ServeError> {
         .map_err(threads)?;
     let serve = tokio::runtime::Builder::new_multi_thread()
         .thread_name("serve")
+        .on_thread_start(heap::begin_serving)
         .thread_stack_size(service::PLANNING_STACK_BYTES)
         .enable_all()
         .build()

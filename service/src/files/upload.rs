@@ -35,14 +35,28 @@ pub struct Upload {
     period: UploadPeriod,
     voter_sets: Arc<Vec<BTreeSet<NodeId>>>,
     files: BTreeMap<String, (FileId, FileRecord)>,
-    /// The bytes that `user_max_bytes` leaves for further files. `None` if it binds nothing.
-    room: Option<u64>,
     chunks: Chunks,
 }
 
 /// The bytes that each user with a limit has uploaded to this node in the last periods. They can be
 /// on the disks although no record counts them, such as after a ROLLBACK.
-pub(super) type RecentBytes = Mutex<BTreeMap<(UploadPeriod, String), u64>>;
+pub(super) type RecentBytes = Mutex<BTreeMap<(UploadPeriod, String), Recent>>;
+
+/// The uploads of one user that began in one period.
+#[derive(Default)]
+pub(super) struct Recent {
+    bytes: u64,
+    /// The part of them whose requests have not ended.
+    in_flight: u64,
+}
+
+/// The count of an upload whose user has a limit.
+struct Counted {
+    period: UploadPeriod,
+    /// The limit for all recent uploads of the user, including this one.
+    room: u64,
+    bytes: u64,
+}
 
 /// Number of periods after its own in which a chunk without a record can still exist.
 const LATE_PERIODS: UploadPeriod = 2;
@@ -62,8 +76,7 @@ struct Chunks {
     /// Has a permit for each chunk that may still be sent to slow voters.
     late: Arc<Semaphore>,
     may_be_mentioned: bool,
-    /// The period and the size of the files, if a limit binds the user.
-    counted: Option<(UploadPeriod, u64)>,
+    counted: Option<Counted>,
 }
 
 impl FileService {
@@ -80,13 +93,14 @@ impl FileService {
         }
         let period = sql::uploads::current_period(&*view.state);
         let period = self.consensus.stored(period)?;
-        let room = self.room(&*view.state, user, period);
+        let room = self
+            .consensus
+            .stored(self.room(&*view.state, user, period))?;
         Ok(Upload {
             service: self.clone(),
             period,
             voter_sets: Arc::new(self.consensus.raft().voter_sets()),
             files: BTreeMap::new(),
-            room: self.consensus.stored(room)?,
             chunks: Chunks {
                 service: self.clone(),
                 user: user.to_owned(),
@@ -95,13 +109,18 @@ impl FileService {
                 storing: JoinSet::new(),
                 late: Arc::new(Semaphore::new(FILE_LATE_CHUNKS)),
                 may_be_mentioned: false,
-                counted: None,
+                counted: room.map(|room| Counted {
+                    period,
+                    room,
+                    bytes: 0,
+                }),
             },
         })
     }
 
-    /// Returns how many bytes a user may upload. Chunks are stored before their statement can be
-    /// refused, and stay for hours after their row is deleted, so they need a limit of their own.
+    /// Returns how many bytes the recent uploads of a user may have. Chunks are stored before their
+    /// statement can be refused, and stay for hours after their row is deleted, so they need a
+    /// limit of their own.
     fn room(&self, read: &dyn Read, user: &str, now: UploadPeriod) -> storage::Result<Option<u64>> {
         let Some(max) = self.catalog.max_bytes(read, user)? else {
             return Ok(None);
@@ -110,11 +129,11 @@ impl FileService {
         let mut submitted = self.submitted.lock();
         *submitted = submitted.split_off(&(first, String::new()));
         let recent = (first..=now).filter_map(|period| submitted.get(&(period, user.to_owned())));
-        let recent: u64 = recent.sum();
+        let ended: u64 = recent.map(|of| of.bytes - of.in_flight).sum();
         drop(submitted);
-        let stored = count(read, &user_bytes::files(user))?.max(recent);
+        let older = count(read, &user_bytes::files(user))?.saturating_sub(ended);
         Ok(Some(
-            max.saturating_mul(USER_FILES_FACTOR).saturating_sub(stored),
+            max.saturating_mul(USER_FILES_FACTOR).saturating_sub(older),
         ))
     }
 }
@@ -147,9 +166,7 @@ impl Upload {
             if size > self.service.max_bytes() {
                 return Err(too_large(self.service.max_bytes()));
             }
-            if let Some(room) = &mut self.room {
-                *room = room.checked_sub(bytes.len() as u64).ok_or_else(no_room)?;
-            }
+            self.chunks.count(bytes.len() as u64)?;
             hash.update(&bytes);
             while !bytes.is_empty() {
                 let room = HEADER_BYTES + FILE_CHUNK_BYTES - chunk.len();
@@ -192,8 +209,6 @@ impl Upload {
     /// files. A log entry may mention them from now on, so only [`Submitted::discard`] removes
     /// them.
     pub fn submit(mut self) -> (Bytes, Submitted) {
-        let bytes = self.files.values().map(|(_, record)| record.size).sum();
-        self.chunks.counted = self.room.map(|_| (self.period, bytes));
         let file = |(part, (id, record)): (String, (FileId, FileRecord))| UploadedFile {
             part,
             period: id.period,
@@ -244,11 +259,35 @@ impl Submitted {
     }
 }
 
+impl Chunks {
+    /// Counts bytes that have arrived, together with those of the user's other uploads.
+    fn count(&mut self, bytes: u64) -> Result<()> {
+        let Some(counted) = &mut self.counted else {
+            return Ok(());
+        };
+        let mut all = self.service.submitted.lock();
+        let periods = counted.period.saturating_sub(LATE_PERIODS)..=counted.period + LATE_PERIODS;
+        let recent = periods.filter_map(|period| all.get(&(period, self.user.clone())));
+        if recent.map(|of| of.bytes).sum::<u64>() + bytes > counted.room {
+            return Err(no_room());
+        }
+        let recent = all.entry((counted.period, self.user.clone())).or_default();
+        for count in [&mut recent.bytes, &mut recent.in_flight, &mut counted.bytes] {
+            *count += bytes;
+        }
+        Ok(())
+    }
+}
+
 impl Drop for Chunks {
     fn drop(&mut self) {
-        if let Some((period, bytes)) = self.counted.filter(|_| self.may_be_mentioned) {
-            let mut submitted = self.service.submitted.lock();
-            *submitted.entry((period, self.user.clone())).or_default() += bytes;
+        if let Some(Counted { period, bytes, .. }) = self.counted
+            && let Some(recent) =
+                (self.service.submitted.lock()).get_mut(&(period, self.user.clone()))
+        {
+            let own = bytes.min(recent.in_flight);
+            recent.in_flight -= own;
+            recent.bytes -= if self.may_be_mentioned { 0 } else { own };
         }
         let has_some = !self.storing.is_empty() || !self.names.lock().is_empty();
         if self.may_be_mentioned || !has_some {

@@ -24,12 +24,15 @@ use crate::auth::founding;
 use crate::call::{Call, Caller};
 use crate::consensus::View;
 use crate::handler::{CallContext, Calls, Handler};
-use crate::limits::LIVE_QUERY_FREE_BYTES;
+use crate::limits::{LIVE_QUERY_FREE_BYTES, LIVE_TEXTS_FREE_BYTES};
 use crate::share::{NoShare, Share};
 use crate::sql::RequestState;
 
 /// Pause before a subscription looks again for memory for its events.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Names the memory of subscriptions in errors.
+const LARGE: &str = "large conditions and policies";
 
 /// The parts of a subscription that outlive a reset.
 pub struct Subscriber {
@@ -39,6 +42,9 @@ pub struct Subscriber {
     select: Arc<LiveSelect>,
     pub start: Start,
     _place: Share<String>,
+    /// Counts the texts of the request.
+    texts: Share<String>,
+    texts_bytes: usize,
 }
 
 /// The parts of a subscription since its last reset.
@@ -151,14 +157,27 @@ impl Subscriber {
         start.check()?;
         let caller = context.call.caller()?.clone();
         let place = service.places.take(caller.user.clone());
-        Ok(Subscriber {
+        let texts = service.memory.take(caller.user.clone());
+        let bytes = select.held_bytes();
+        let mut subscriber = Subscriber {
             _place: place.map_err(|none| refused(none, "subscriptions"))?,
+            texts: texts.map_err(|none| refused(none, LARGE))?,
+            texts_bytes: 0,
             service: service.clone(),
             calls: context.calls.detached(),
             select: Arc::new(select),
             start,
             caller,
-        })
+        };
+        subscriber.hold(bytes)?;
+        Ok(subscriber)
+    }
+
+    /// Counts more bytes of the request that stay in memory until the subscription ends.
+    pub fn hold(&mut self, bytes: usize) -> Result<()> {
+        self.texts_bytes += bytes;
+        let counted = self.texts_bytes.saturating_sub(LIVE_TEXTS_FREE_BYTES);
+        (self.texts.grow_to(counted)).map_err(|none| refused(none, LARGE))
     }
 
     /// Checks the query, and reads the sets of its policies in a state with the `earlier` rows.
@@ -179,7 +198,7 @@ impl Subscriber {
         let ((query, by), bytes) = service.evaluate(&self.caller.user, deadline, check).await?;
         let memory = self.memory(bytes.saturating_sub(LIVE_QUERY_FREE_BYTES));
         let followed = Followed {
-            _memory: memory.map_err(|none| refused(none, "large conditions and policies"))?,
+            _memory: memory.map_err(|none| refused(none, LARGE))?,
             columns: Column::all(&query),
             query,
         };

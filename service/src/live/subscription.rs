@@ -99,6 +99,14 @@ impl Subscription {
         })
     }
 
+    /// Counts the buffer for the URL and the headers, which the connection keeps.
+    ///
+    /// # Errors
+    /// RATE_LIMIT_EXCEEDED or OVERLOADED if the user's subscriptions have too little memory.
+    pub fn with_head(mut self, bytes: usize) -> Result<Subscription> {
+        self.subscriber.hold(bytes).map(|()| self)
+    }
+
     /// Returns the log index at which the subscription began.
     pub fn opened_at(&self) -> LogIndex {
         self.progress.opened_at

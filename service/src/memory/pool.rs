@@ -1,6 +1,7 @@
 //! Memory that users share, and for which they can wait.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use sql::shares::{Share, Shares};
@@ -23,6 +24,8 @@ struct Inner {
     /// Two concurrent attempts could refuse each other, and then wait although the memory is free.
     taking: Mutex<()>,
     freed: Notify,
+    /// Set when a charge cannot grow.
+    is_short: AtomicBool,
 }
 
 /// Memory that a user has taken from a pool. Dropping this value frees it.
@@ -41,7 +44,13 @@ impl Pool {
             charge_max_bytes: max_bytes / 8 * 3,
             taking: Mutex::default(),
             freed: Notify::new(),
+            is_short: AtomicBool::new(false),
         }))
+    }
+
+    /// Returns true if a charge could not grow since the last call.
+    pub fn take_shortage(&self) -> bool {
+        self.0.is_short.swap(false, Ordering::Relaxed)
     }
 
     /// Returns an empty charge of a user.
@@ -93,6 +102,7 @@ impl Charge {
             if self.share.own() + more <= USER_MEMORY_MIN_BYTES {
                 self.share.add(more);
             } else if !self.share.take(more) {
+                self.pool.is_short.store(true, Ordering::Relaxed);
                 return false;
             }
         }

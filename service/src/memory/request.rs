@@ -2,7 +2,6 @@
 //! commit.
 
 use parking_lot::Mutex;
-use sql::Param;
 use types::Result;
 use types::limits::BODY_SMALL_BYTES;
 
@@ -27,15 +26,15 @@ struct Held {
 }
 
 impl<'a> RequestMemory<'a> {
-    /// Counts a request with this number of parameters.
+    /// Counts a request whose parameters have this size.
     ///
     /// # Errors
     /// Those of [`Charge::resize`].
-    pub fn new(pool: &'a Pool, user: &'a str, params: usize) -> Result<RequestMemory<'a>> {
+    pub fn new(pool: &'a Pool, user: &'a str, params_bytes: usize) -> Result<RequestMemory<'a>> {
         let memory = RequestMemory {
             pool,
             user,
-            params_bytes: params * size_of::<Param>(),
+            params_bytes,
             held: Mutex::default(),
         };
         memory.hold(0, 0)?;

@@ -7,15 +7,16 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sql::work::for_another_thread;
 use types::Result;
-use types::limits::BODY_SMALL_BYTES;
+use types::limits::{BODY_SMALL_BYTES, RESULT_STALL_MAX_MS};
 
 use super::pool::{Charge, Pool};
-use crate::access::locked_out;
+use crate::consensus::too_late;
 use crate::limits::RESPONSE_PIECE_BYTES;
 
 /// The large unsent responses of a node. Clones are cheap and share them.
@@ -33,6 +34,8 @@ struct Kept {
     user: String,
     /// The bytes that the connection has not got yet.
     rest: Bytes,
+    /// The time at which the connection got its last piece.
+    read_at: Instant,
     _charge: Charge,
 }
 
@@ -43,7 +46,7 @@ struct Place {
 }
 
 /// A response, or a part of a streamed one, as an iterator of its pieces. Its memory counts until
-/// this value and all pieces are dropped. It ends with an error if its user is locked out.
+/// this value and all pieces are dropped. It ends with an error if the node has freed it.
 #[derive(Default)]
 pub struct Unsent {
     /// All bytes, if they do not count.
@@ -95,6 +98,7 @@ impl Responses {
         let kept = Kept {
             user: user.to_owned(),
             rest,
+            read_at: Instant::now(),
             _charge: charge,
         };
         self.0.by_number.lock().insert(number, kept);
@@ -113,6 +117,16 @@ impl Responses {
     pub(crate) fn end_locked_out(&self) {
         let mut all = self.0.by_number.lock();
         all.retain(|_, kept| !(self.0.is_locked_out)(&kept.user));
+    }
+
+    /// Frees the responses whose clients have stalled, if a request has found no memory since the
+    /// last call.
+    pub(crate) fn end_stalled(&self) {
+        if self.0.pool.take_shortage() {
+            let stall_max = Duration::from_millis(RESULT_STALL_MAX_MS);
+            let mut all = self.0.by_number.lock();
+            all.retain(|_, kept| kept.read_at.elapsed() < stall_max);
+        }
     }
 }
 
@@ -141,9 +155,10 @@ impl Iterator for Unsent {
         };
         let piece = {
             let mut all = place.responses.by_number.lock();
-            let Some(Kept { rest, .. }) = all.get_mut(&place.number) else {
-                return Some(Err(locked_out()));
+            let Some(Kept { rest, read_at, .. }) = all.get_mut(&place.number) else {
+                return Some(Err(too_late("the response was not read in time")));
             };
+            *read_at = Instant::now();
             self.place = (rest.len() > RESPONSE_PIECE_BYTES).then(|| Arc::clone(&place));
             rest.split_to(rest.len().min(RESPONSE_PIECE_BYTES))
         };

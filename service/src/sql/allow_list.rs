@@ -104,7 +104,7 @@ impl Applicant {
             params.map(|of| of.value.text_bytes() + of.declared.as_deref().map_or(0, str::len));
         let as_json = self.request.arrays.iter().map(|array| array.json.len());
         let bytes = sizes.sum::<usize>().max(as_json.sum());
-        check_limit(bytes, LISTED_PARAMS_MAX_BYTES, "bytes of parameters")?;
+        check_params_size(bytes)?;
         check_limit(self.sql_bytes(), LISTED_SQL_MAX_BYTES, "bytes of SQL text")
     }
 }
@@ -276,6 +276,11 @@ pub fn check_limit(count: usize, max: usize, what: &str) -> types::Result<()> {
             "a request can have at most {max} {what}"
         ))),
     }
+}
+
+/// Returns PERMISSION_DENIED if the parameters of a request have too many bytes.
+pub fn check_params_size(bytes: usize) -> types::Result<()> {
+    check_limit(bytes, LISTED_PARAMS_MAX_BYTES, "bytes of parameters")
 }
 
 /// Returns the error for an open transaction.

@@ -67,12 +67,13 @@ impl Handler for Append {
             );
             return Err(invalid(message).into());
         }
-        let values = writes
+        let values: usize = writes
             .iter()
             .flat_map(|write| &write.rows)
             .map(Vec::len)
             .sum();
-        let memory = RequestMemory::new(&service.results, &call.caller()?.user, values)?;
+        let bytes = values * size_of::<Param>();
+        let memory = RequestMemory::new(&service.results, &call.caller()?.user, bytes)?;
         let shown = Arc::new(BoundStatement::of_text(
             wire::paths::TABLE_APPEND.to_owned(),
         ));
@@ -246,9 +247,11 @@ impl<'a> Appending<'a> {
             }
         };
         let given = rows.concat();
-        let mut params = params::read(&given, &[])?;
-        params.extend(write.user.as_deref().map(text));
         let arrays: Vec<_> = JsonArray::all(0, &given, &[], &[]).collect();
+        let caller = (self.session.user.name.as_str(), self.call.deadline.at());
+        let params = (self.service).convert(caller, given, |given| params::read(given, &[]));
+        let mut params = params.await?;
+        params.extend(write.user.as_deref().map(text));
         if let (false, Some(statement)) = (arrays.is_empty(), statements.first()) {
             let state = (&self.view, self.session.clone());
             let found = (self.service).json_among((statement, &arrays), state, self.call);

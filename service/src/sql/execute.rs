@@ -18,7 +18,6 @@ use super::context::RequestContext;
 use super::parser::Texts;
 use super::planning::RequestState;
 use super::trees::Trees;
-use super::values::params;
 use super::{BoundStatement, SqlService, batch, timeouts};
 use crate::call::{Call, CallFailure};
 use crate::files;
@@ -42,12 +41,12 @@ impl Handler for Sql {
         retry: Retry::WithKey,
     };
     type Service = SqlService;
-    type Request = Arc<BoundStatement>;
+    type Request = Statements;
     type Reply = SqlResponse;
 
     async fn run(
         service: &SqlService,
-        request: Arc<BoundStatement>,
+        _: Statements,
         context: CallContext<'_>,
     ) -> HandlerResult<SqlResponse> {
         let stage = match context.call.session.transaction {
@@ -55,10 +54,10 @@ impl Handler for Sql {
             None => Stage::Bound,
         };
         let (user, deadline) = (&context.call.caller()?.user, context.call.deadline.at());
-        let applicant = service
-            .admit(Arc::clone(&request), stage, user, deadline)
-            .await
-            .map_err(|error| service.refusal_of_retry(error, context.call))?;
+        let refusal = |error| service.refusal_of_retry(error, context.call);
+        let request = service.bound(context.call).await.map_err(refusal)?;
+        let admitted = service.admit(Arc::clone(&request), stage, user, deadline);
+        let applicant = admitted.await.map_err(refusal)?;
         let is_elsewhere = applicant.needs_qualified_names();
         let state = RequestState {
             namespace: request.namespace.clone().filter(|_| !is_elsewhere),
@@ -95,22 +94,16 @@ impl Handler for Sql {
     }
 }
 
-impl Request for Arc<BoundStatement> {
-    fn read(call: &Call) -> Result<Arc<BoundStatement>> {
-        match &call.statement {
-            Some(statement) => {
-                params::check_count(statement.params.len())?;
-                Ok(Arc::clone(statement))
-            }
-            None => {
-                let _zone = call.session.zone()?.enter();
-                BoundStatement::read(call.json()?).map(Arc::new)
-            }
-        }
+/// The request of [`Sql`], which reads the call itself, see [`SqlService::bound`].
+pub struct Statements;
+
+impl Request for Statements {
+    fn read(_: &Call) -> Result<Statements> {
+        Ok(Statements)
     }
 }
 
-impl ClientRequest for Arc<BoundStatement> {
+impl ClientRequest for Statements {
     fn schemas() -> Schemas {
         schemas::<SqlRequest>()
     }
@@ -226,9 +219,8 @@ impl SqlService {
         request: &Arc<BoundStatement>,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
-        let of_parts = request.parts.iter().map(|part| part.params.len());
-        let params = request.params.len() + of_parts.sum::<usize>();
-        let memory = RequestMemory::new(&self.results, &call.caller()?.user, params)?;
+        let memory =
+            RequestMemory::new(&self.results, &call.caller()?.user, request.params_bytes())?;
         let statements = self.statements_of(request, call).await?;
         if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(
@@ -243,6 +235,9 @@ impl SqlService {
                 ErrorCode::InvalidInput,
                 "files are only allowed with a single statement",
             ));
+        }
+        if let Some(uploads) = &state.uploads {
+            Box::pin(self.check_file_names(call, &request.text, uploads)).await?;
         }
         for (at, statement) in (0..).zip(statements.iter()) {
             // A timeout ends with its request, so it must not be all that a client sends.

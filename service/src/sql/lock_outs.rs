@@ -1,5 +1,8 @@
 //! Ends the statements, responses, transactions and advisory locks of users who are locked out. One
-//! task does this for the whole node, so that a statement does not have to watch its user.
+//! task does this for the whole node, so that a statement does not have to watch its user. It also
+//! frees stalled responses.
+
+use std::time::Duration;
 
 use storage::keys::Kind;
 
@@ -11,8 +14,13 @@ impl SqlService {
         let all_settings = vec![Kind::UserSettings.prefix()];
         let settings = self.consensus.raft().key_watch(all_settings);
         let mut leadership = self.consensus.leadership_watch();
+        let mut seconds = tokio::time::interval(Duration::from_secs(1));
         loop {
             tokio::select! {
+                _ = seconds.tick() => {
+                    self.responses.end_stalled();
+                    continue;
+                }
                 () = settings.changed() => {}
                 changed = leadership.changed() => match changed {
                     Ok(()) => continue,

@@ -34,6 +34,7 @@ mod locks;
 mod open;
 mod parser;
 mod planning;
+mod reading;
 mod relayed;
 mod rounds;
 mod step_rows;
@@ -72,7 +73,7 @@ use super::files::Buckets;
 use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
-use crate::limits::RESULTS_MAX_BYTES;
+use crate::limits::{CONVERSIONS_MAX, LONG_TEXTS_MAX, RESULTS_MAX_BYTES};
 use crate::memory::{Pool, Responses};
 
 pub use self::append::Append;
@@ -98,6 +99,8 @@ pub struct SqlService {
     catalog: Catalog,
     planning: Planning,
     parser: Parser,
+    /// Threads for requests with many values.
+    conversions: StatementThreads,
     /// The memory for parameters, plans, results and `responses`.
     results: Pool,
     responses: Responses,
@@ -145,7 +148,8 @@ impl SqlService {
             accounts,
             catalog,
             planning,
-            parser: Parser::new(threads.for_parsing(), roles.clone()),
+            parser: Parser::new(threads.for_reading(LONG_TEXTS_MAX), roles.clone()),
+            conversions: threads.for_reading(CONVERSIONS_MAX),
             responses: Responses::new(results.clone(), is_locked_out),
             results,
             stored_answers: stored_answers::StoredAnswers::default(),

@@ -28,7 +28,7 @@ pub(super) enum Texts<'a> {
 pub(super) struct Parser {
     cache: Arc<StatementCache>,
     /// Threads for long texts.
-    threads: StatementThreads,
+    pub threads: StatementThreads,
     memory: Pool,
     held: HeldTrees,
 }

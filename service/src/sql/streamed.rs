@@ -16,15 +16,14 @@ use types::cell::{JsonStyle, push_json_string, write_json};
 use types::ids::LogIndex;
 use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
-use wire::sql::{RowFormat, SqlRequest};
+use wire::sql::RowFormat;
 
 use super::allow_list::Stage;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
 use super::trees::Trees;
-use super::values::bound::{JsonArray, missing_sql};
-use super::values::params;
+use super::values::bound::missing_sql;
 use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
 use crate::call::Call;
 use crate::consensus::{Consensus, stopping, too_late};
@@ -94,47 +93,40 @@ impl SqlService {
             UserStatements::Any | UserStatements::Log => RESULT_STREAM_MAX_MS,
         };
         let until = Instant::now() + Duration::from_millis(longest_ms);
-        let request: SqlRequest = call.json()?;
-        let text = request.sql.ok_or_else(missing_sql)?;
-        let given = request.params.as_deref().unwrap_or_default();
-        let mut params = params::read(given, &request.param_types)?;
-        let arrays = Vec::from_iter(JsonArray::all(
-            0,
-            given,
-            &request.param_types,
-            &request.json_params,
-        ));
-        let bound = Arc::new(BoundStatement {
-            params: params.clone(),
-            arrays: arrays.clone(),
-            namespace: request.namespace_id.clone(),
-            ..BoundStatement::of_text(text.clone())
-        });
+        let bound = self.bound(call).await?;
+        if !bound.parts.is_empty() {
+            return Err(missing_sql());
+        }
         let applicant = self
             .admit(
-                bound,
+                Arc::clone(&bound),
                 Stage::Bound,
                 &call.caller()?.user,
                 call.deadline.at(),
             )
             .await?;
         let statements = self
-            .parse(&text, &call.caller()?.user, call.deadline.at())
+            .parse(&bound.text, &call.caller()?.user, call.deadline.at())
             .await;
         let statements = statements?;
         streamable(call, &statements)?;
-        let text = Arc::new(BoundStatement::of_text(text));
+        let text = Arc::new(BoundStatement::of_text(bound.text.clone()));
         let now = self.consensus.raft().now().wall_time;
         let listed = self.activity.begin(call, &text, &statements, now)?;
         let view = self.consensus.view_for(call).await?;
         let state = RequestState {
-            namespace: request.namespace_id,
+            namespace: bound.namespace.clone(),
             applicant: Some(applicant),
             counts: Some(Arc::clone(listed.counts())),
             ..RequestState::default()
         };
         let session = self.planning.session(&view, call, &state)?;
-        let found = self.json_among((&statements[0], &arrays), (&view, session.clone()), call);
+        let mut params = bound.params.clone();
+        let found = self.json_among(
+            (&statements[0], &bound.arrays),
+            (&view, session.clone()),
+            call,
+        );
         for array in found.await {
             params[array.param] = array.as_json();
         }

@@ -73,10 +73,11 @@ impl StatementThreads {
         self.others(bounds)
     }
 
-    /// Creates threads that parse long texts.
-    pub fn for_parsing(&self) -> StatementThreads {
+    /// Creates threads that read requests. Each user gets only one, because the memory of such work
+    /// is known only afterwards.
+    pub fn for_reading(&self, running: usize) -> StatementThreads {
         self.others(Bounds {
-            running: limits::LONG_TEXTS_MAX,
+            running,
             spare: 0,
             running_per_user: 1,
             waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,

@@ -40,6 +40,11 @@ impl Uploads {
         }
     }
 
+    /// Returns the names of the files in the statement.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.keys().map(String::as_str)
+    }
+
     /// Returns the cell that refers to the file with this name.
     pub fn cell(&self, name: &str) -> Option<String> {
         let (id, record) = self.files.get(name)?;

@@ -110,6 +110,15 @@ pub fn step_over(bytes: usize) -> Result<()> {
     step(bytes / BYTES_PER_STEP)
 }
 
+/// Counts the work of converting a value that a client has sent in `sent_bytes`. A number such as
+/// `1e999` grows by far.
+///
+/// # Errors
+/// Those of [`step`].
+pub fn step_converted(value: &types::value::Value, sent_bytes: usize) -> Result<()> {
+    step(1 + value.text_bytes().saturating_sub(sent_bytes) / 16)
+}
+
 /// Runs `make`. Returns its result, and the number of bytes that it has allocated and not freed.
 pub fn with_size<T>(make: impl FnOnce() -> T) -> (T, usize) {
     let mut held = Held::nothing();

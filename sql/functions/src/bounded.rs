@@ -21,6 +21,7 @@ use types::SqlState;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 
 use crate::identified_by;
+use crate::values::sizes;
 
 /// Functions that can create very large lists from short arguments, and `levenshtein`, which can
 /// take days for long texts. They are removed. `array_replace` would also differ from PostgreSQL's
@@ -147,9 +148,11 @@ pub fn total_bytes(args: &[ColumnarValue], rows: usize) -> Result<u64> {
     for arg in args {
         let sum = match arg {
             ColumnarValue::Array(list) if list.data_type().is_nested() => {
-                list.get_array_memory_size() as u64
+                sizes::of_array(list.as_ref()) as u64
             }
-            ColumnarValue::Scalar(list) if list.data_type().is_nested() => list.size() as u64,
+            ColumnarValue::Scalar(list) if list.data_type().is_nested() => {
+                sizes::of_scalar(list) as u64
+            }
             flat => numbers(flat, true)?
                 .iter()
                 .fold(0_u64, |sum, n| sum.saturating_add(*n)),

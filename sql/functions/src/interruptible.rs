@@ -62,7 +62,9 @@ impl ScalarUDFImpl for Interruptible {
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
         match args.first() {
-            Some(Expr::Literal(list, _)) if list.size() > SIMPLIFIED_CONSTANT_MAX_BYTES => {
+            Some(Expr::Literal(list, _))
+                if crate::values::sizes::of_scalar(list) > SIMPLIFIED_CONSTANT_MAX_BYTES =>
+            {
                 Ok(ExprSimplifyResult::Original(args))
             }
             _ => self.inner.simplify(args, info),

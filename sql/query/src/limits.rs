@@ -55,6 +55,8 @@ pub const RANGES_MAX: usize = 1_000;
 /// Maximum number of rows that a scan finds by indexes, and of values that it looks up. Beyond: it
 /// reads the rows by the primary key, or all of them.
 pub const LOOKUP_ROWS_MAX: usize = 200_000;
+/// Mean size of a key at the limit on the values of a lookup. Beyond: it looks up fewer values.
+pub const LOOKUP_KEY_BYTES: usize = 128;
 /// Maximum number of ways to the same rows that a scan tries. Beyond: it leaves out those that use
 /// the fewest filters.
 pub const WAYS_MAX: usize = 4;

@@ -6,6 +6,7 @@ mod every_user;
 mod execute_as;
 mod file_tickets;
 mod hidden_rows;
+mod hidden_states;
 pub mod identity_providers;
 mod lock_outs;
 mod partial_copies;

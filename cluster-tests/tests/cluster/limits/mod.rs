@@ -1,6 +1,7 @@
 //! Clients send too much, too slowly, or nonsense, and the others must not notice.
 
 mod bad_input;
+mod cost;
 mod difficult_clients;
 pub mod few_files;
 mod hostile;
@@ -12,4 +13,5 @@ mod public;
 mod request_memory;
 mod reserves;
 mod runaway_queries;
+mod transfers;
 mod user_bytes;

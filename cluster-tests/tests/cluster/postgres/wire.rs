@@ -69,6 +69,17 @@ impl Wire {
         kinds
     }
 
+    /// Sends messages and then ends the session. The server may close the connection earlier.
+    pub async fn send_last(mut self, messages: &[(u8, Vec<u8>)]) {
+        for (kind, content) in messages.iter().chain(&[(b'S', vec![]), (b'X', vec![])]) {
+            let message = [[*kind].as_slice(), &length(content), content].concat();
+            if self.0.write_all(&message).await.is_err() {
+                break;
+            }
+        }
+        self.closed().await;
+    }
+
     /// Receives a message. Returns its type and its content.
     async fn receive(&mut self) -> (char, Vec<u8>) {
         let kind = self.0.read_u8().await.unwrap();

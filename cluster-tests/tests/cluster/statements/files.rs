@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use crate::support::own::Own;
 
-const BOUNDARY: &str = "the-next-part";
+pub const BOUNDARY: &str = "the-next-part";
 /// Files of this size are stored in several parts.
 const LARGE: usize = 9 * 1024 * 1024 + 5;
 const HELLO_SHA256: &str = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
@@ -66,7 +66,7 @@ pub async fn upload(user: &User, url: &str, form: Vec<u8>, headers: &[(&str, &st
 }
 
 /// Sends the first bytes of a form to a node.
-async fn begin_upload(
+pub async fn begin_upload(
     user: &User,
     cluster: &Cluster,
     node: usize,

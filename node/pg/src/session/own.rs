@@ -87,7 +87,7 @@ impl Session {
             self.describe_in(state, query, &ChosenTypes::default())
                 .await?;
         }
-        let chosen = chosen_types(statement).await;
+        let chosen = chosen_types(&self.client, statement).await?;
         let described = self.describe_in(state, &statement.text, &chosen).await?;
         let prepared = (statement, chosen, state.chosen.time_zone.clone());
         state.named.add(prepared, &described, &self.memory)
@@ -116,7 +116,9 @@ impl Session {
             }
         };
         let named = state.named.get(name)?;
-        let params = named.params(texts, &state.chosen.time_zone).await?;
+        let params = named
+            .params(&self.client, texts, &state.chosen.time_zone)
+            .await?;
         match before.is_empty() {
             true => Ok((named.text.clone(), params)),
             // The prepared statement can end with a comment.

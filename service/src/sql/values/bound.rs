@@ -63,6 +63,18 @@ impl BoundStatement {
         }
     }
 
+    /// Returns a request without its parameters.
+    pub(in crate::sql) fn texts_of(request: &SqlRequest) -> BoundStatement {
+        let part = |part: &wire::sql::SqlStatement| BoundPart {
+            text: part.sql.clone(),
+            params: Vec::new(),
+        };
+        BoundStatement {
+            parts: request.statements.iter().flatten().map(part).collect(),
+            ..BoundStatement::of_text(request.sql.clone().unwrap_or_default())
+        }
+    }
+
     /// Returns the texts and the parameters as JSON, except for the parameters that are passwords.
     /// Returns none if there are no such parameters. `statements` are those of this request.
     pub(in crate::sql) fn without_passwords(&self, statements: &[Statement]) -> Option<String> {
@@ -84,12 +96,16 @@ impl BoundStatement {
         Some(Json::from_iter(public).to_string())
     }
 
-    /// Converts a request from JSON.
+    /// Converts a request from JSON. After each of its `statements`, `check` gets the bytes of the
+    /// texts in their parameters so far.
     ///
     /// # Errors
     /// INVALID_PARAMETER if there are too many parameters or if one is malformed. Also the errors
     /// of converting a parameter to the type that the request gives for it.
-    pub fn read(request: SqlRequest) -> Result<BoundStatement> {
+    pub fn read(
+        request: SqlRequest,
+        check: impl Fn(usize) -> Result<()>,
+    ) -> Result<BoundStatement> {
         let wrong = |message: String| Err(Error::new(ErrorCode::InvalidInput, message));
         let params = request.params.as_deref().unwrap_or_default();
         let (text, statements) = match (request.sql, request.statements) {
@@ -128,13 +144,17 @@ impl BoundStatement {
                 &part.json_params,
             ));
         }
+        let mut converted = 0;
         let parts = (0..).zip(statements).map(|(at, part)| {
             let params = params::read(
                 part.params.as_deref().unwrap_or_default(),
                 &part.param_types,
             );
+            let params = params.map_err(|error| error.at_statement(at))?;
+            converted += params.iter().map(|of| of.value.text_bytes()).sum::<usize>();
+            check(converted)?;
             Ok(BoundPart {
-                params: params.map_err(|error| error.at_statement(at))?,
+                params,
                 text: part.sql,
             })
         });
@@ -182,6 +202,19 @@ impl BoundStatement {
     /// Returns the parameters of the statement at this position of the request.
     pub fn params_of(&self, at: usize) -> &[Param] {
         self.parts.get(at).map_or(&self.params, |part| &part.params)
+    }
+
+    /// Returns the bytes that the parameters need beyond the body from which they were read.
+    pub(in crate::sql) fn params_bytes(&self) -> usize {
+        let all = self.parts.iter().flat_map(|part| &part.params);
+        let digits = |param: &Param| match &param.value {
+            Value::Numeric(number) => number.as_str().len(),
+            _ => 0,
+        };
+        let sizes = all
+            .chain(&self.params)
+            .map(|of| size_of::<Param>() + digits(of));
+        sizes.sum()
     }
 
     /// Same as [`BoundStatement::params_of`].
@@ -350,7 +383,7 @@ mod tests {
         let json = serde_json::to_vec(&statement.request()).expect("is JSON");
         assert!(json.len() <= 8 * statement.size());
         let read = serde_json::from_slice(&json).expect("is a request");
-        let read = BoundStatement::read(read).expect("is valid");
+        let read = BoundStatement::read(read, |_| Ok(())).expect("is valid");
         assert_eq!(read.params, statement.params);
         assert_eq!(
             (read.text, read.namespace),

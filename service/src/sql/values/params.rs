@@ -11,33 +11,36 @@ use types::{Error, ErrorCode, Result, limits};
 /// INVALID_PARAMETER with the number of the parameter for an object, and for invalid Unicode.
 pub fn read(params: &[wire::sql::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
     check_count(params.len())?;
-    params
-        .iter()
-        .enumerate()
-        .map(|(i, param)| {
-            let Some(Some(name)) = types.get(i) else {
-                return Ok(self::param(i + 1, param.json())?.into());
-            };
-            let is_json = |of: &str| {
-                ["JSON", "JSONB"]
-                    .iter()
-                    .any(|json| json.eq_ignore_ascii_case(of))
-            };
-            let value = match param.json() {
-                json if json.starts_with('[') && name.rsplit("::").next().is_some_and(is_json) => {
-                    Value::Text(json.to_owned())
-                }
-                json => self::param(i + 1, json)?,
-            };
-            let (value, declared) = match name.split_once("::") {
-                Some(("", declared)) => (value, Some(declared)),
-                Some((name, declared)) => (typed(i + 1, value, name)?, Some(declared)),
-                None => (typed(i + 1, value, name)?, None),
-            };
-            let declared = declared.map(|of| carried(i + 1, of)).transpose()?;
-            Ok(Param { value, declared })
-        })
-        .collect()
+    let all = params.iter().enumerate().map(|(at, given)| {
+        let name = types.get(at).and_then(Option::as_deref);
+        let param = with_type(at + 1, given.json(), name)?;
+        sql::work::step_converted(&param.value, given.json().len())?;
+        Ok(param)
+    });
+    all.collect()
+}
+
+/// Reads the parameter `number`. `name` is its entry in the types.
+fn with_type(number: usize, json: &str, name: Option<&str>) -> Result<Param> {
+    let Some(name) = name else {
+        return Ok(param(number, json)?.into());
+    };
+    let is_json = |of: &str| {
+        ["JSON", "JSONB"]
+            .iter()
+            .any(|json| json.eq_ignore_ascii_case(of))
+    };
+    let value = match json.starts_with('[') && name.rsplit("::").next().is_some_and(is_json) {
+        true => Value::Text(json.to_owned()),
+        false => param(number, json)?,
+    };
+    let (value, declared) = match name.split_once("::") {
+        Some(("", declared)) => (value, Some(declared)),
+        Some((name, declared)) => (typed(number, value, name)?, Some(declared)),
+        None => (typed(number, value, name)?, None),
+    };
+    let declared = declared.map(|of| carried(number, of)).transpose()?;
+    Ok(Param { value, declared })
 }
 
 /// Returns INVALID_PARAMETER if a statement has more parameters than [`limits::PARAMS_MAX`].
@@ -60,6 +63,7 @@ fn carried(number: usize, name: &str) -> Result<TypeText> {
 
 /// Converts a parameter to the type with this name.
 fn typed(number: usize, value: Value, name: &str) -> Result<Value> {
+    sql::work::step_over(value.text_bytes() * size_of::<Value>())?;
     let data_type = match DataType::by_name(&name.to_ascii_uppercase()) {
         // The name does not tell the number of digits, so keep all of them.
         Some(DataType::Decimal { .. }) => DataType::Numeric(None),

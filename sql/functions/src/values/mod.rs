@@ -7,6 +7,7 @@
 //!   that are defined outside of this crate. [`domains`] describes the constraints of domains.
 //! - [`array_text`] parses and writes arrays, [`lists`] converts them to Arrow, and [`dimensions`]
 //!   checks their rows.
+//! - [`sizes`] measures values in Arrow's form.
 //! - [`composites`] describes composite types and the row types of tables.
 //! - [`type_names`] has the types that expressions name, and [`wire_types`] those that only
 //!   PostgreSQL's protocol has.
@@ -29,6 +30,7 @@ pub mod lists;
 pub mod numbers;
 pub mod numerics;
 pub mod opaque;
+pub mod sizes;
 pub mod type_names;
 pub mod wire_types;
 

@@ -9,6 +9,7 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, InListExpr, Literal};
 use datafusion::physical_plan::ExecutionPlan;
+use sql_functions::values::sizes;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 
 /// Returns the size of the texts and lists that an operator may copy for each row, in bytes.
@@ -24,10 +25,7 @@ pub fn copied_by(plan: &dyn ExecutionPlan) -> Result<usize> {
 /// Returns the size of the texts and lists that an expression may copy for each row, in bytes.
 pub fn copied(expr: &Arc<dyn PhysicalExpr>) -> usize {
     if let Some(literal) = expr.downcast_ref::<Literal>() {
-        return literal
-            .value()
-            .size()
-            .saturating_sub(size_of::<ScalarValue>());
+        return sizes::of_scalar(literal.value()).saturating_sub(size_of::<ScalarValue>());
     }
     if let Some(list) = expr.downcast_ref::<InListExpr>() {
         return copied(list.expr());

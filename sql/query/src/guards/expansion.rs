@@ -13,6 +13,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
 use sql_catalog::work;
+use sql_functions::values::sizes;
 use types::limits::SQL_DOUBLING_DEPTH_MAX;
 use types::{Error, ErrorCode};
 
@@ -175,7 +176,7 @@ fn plan_size(plan: &LogicalPlan) -> Result<usize> {
 fn size(expr: &Expr, of_column: &impl Fn(&Column) -> usize) -> Result<usize> {
     let mut bytes = match expr {
         Expr::Column(column) => of_column(column),
-        Expr::Literal(value, _) => value.size(),
+        Expr::Literal(value, _) => sizes::of_scalar(value),
         expr => subquery_of(expr).map_or(Ok(EXPRESSION_BYTES), plan_size)?,
     };
     let mut repeated = repeated_parts(expr);

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, GenericByteViewArray, RecordBatch};
+use datafusion::arrow::array::{Array, AsArray, RecordBatch};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::length::length;
-use datafusion::arrow::datatypes::{ByteViewType, DataType as ArrowType, Int64Type};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Int64Type};
 use datafusion::common::{DataFusionError, Result};
 use sql_catalog::work;
 use sql_functions::bounded;
+use sql_functions::values::sizes;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 
 /// Number of rows that a join receives first, while its speed is unknown.
@@ -181,52 +182,13 @@ fn allocate(bytes: usize) -> Result<()> {
 fn bytes_of(batch: &RecordBatch, first: usize, rows: usize) -> usize {
     let columns = batch.columns().iter();
     columns
-        .map(|column| values_bytes(column, first, rows))
+        .map(|column| sizes::of_rows(column.as_ref(), first, rows))
         .sum()
-}
-
-/// Returns the size of the views and of their values, without the rest of the buffers that they
-/// share with other arrays.
-fn viewed_bytes<T: ByteViewType>(array: &GenericByteViewArray<T>) -> usize {
-    let lengths = array.lengths().map(|length| length as usize);
-    array.len() * size_of::<u128>() + lengths.sum::<usize>()
-}
-
-fn values_bytes(array: &ArrayRef, first: usize, rows: usize) -> usize {
-    let between = |offsets: &[i32]| {
-        let start = offsets.get(first).copied().unwrap_or(0);
-        let end = offsets.get(first + rows).copied().unwrap_or(start);
-        let start = usize::try_from(start).unwrap_or(0);
-        (start, usize::try_from(end).unwrap_or(start))
-    };
-    match array.data_type() {
-        ArrowType::Utf8 => {
-            let (start, end) = between(array.as_string::<i32>().value_offsets());
-            end - start
-        }
-        ArrowType::Binary => {
-            let (start, end) = between(array.as_binary::<i32>().value_offsets());
-            end - start
-        }
-        ArrowType::BinaryView => viewed_bytes(array.slice(first, rows).as_binary_view()),
-        ArrowType::Utf8View => viewed_bytes(array.slice(first, rows).as_string_view()),
-        ArrowType::List(_) => {
-            let lists = array.as_list::<i32>();
-            let (start, end) = between(lists.value_offsets());
-            values_bytes(lists.values(), start, end - start)
-        }
-        ArrowType::Boolean | ArrowType::Null => rows,
-        ArrowType::FixedSizeBinary(width) => usize::try_from(*width).unwrap_or(0) * rows,
-        of => match of.primitive_width() {
-            Some(width) => width * rows,
-            None => array.slice(first, rows).get_array_memory_size(),
-        },
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use datafusion::arrow::array::{Int64Array, StringArray};
+    use datafusion::arrow::array::{ArrayRef, Int64Array, StringArray};
 
     use super::*;
 

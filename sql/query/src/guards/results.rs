@@ -26,6 +26,7 @@ use datafusion::logical_expr::{
 use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
+use sql_functions::values::sizes;
 
 use super::constants::compares;
 use crate::limits::UNCHECKED_CALLS_MAX;
@@ -260,8 +261,8 @@ impl ScalarUDFImpl for Check {
             return internal_err!("a check takes exactly one argument");
         };
         let (bytes, copies) = match &value {
-            ColumnarValue::Scalar(value) => (value.size(), args.number_rows),
-            ColumnarValue::Array(values) => (values.get_buffer_memory_size(), 0),
+            ColumnarValue::Scalar(value) => (sizes::of_scalar(value), args.number_rows),
+            ColumnarValue::Array(values) => (sizes::of_array(values.as_ref()), 0),
         };
         work::step_over(bytes)
             .and_then(|()| work::allocate(bytes.saturating_mul(copies)))

@@ -26,6 +26,8 @@ use crate::tables::row_reader::RowAccess;
 /// Maximum number of rows that are looked up by their keys one after the other, and of values in a
 /// list. The planner prepares longer lists for a fast search.
 const ROW_KEYS_MAX: usize = 200;
+/// Maximum size of the values that these keys repeat.
+const ROW_KEYS_MAX_BYTES: usize = 1 << 20;
 /// Maximum number of conditions. More take longer for each row than planning them once.
 const CONDITIONS_MAX: usize = 32;
 /// Maximum size of a value, in bytes. A query can contain the same parameter many times, and each
@@ -302,7 +304,10 @@ pub fn row_keys(access: &RowAccess, conditions: &[Condition<'_>]) -> Option<Vec<
     for id in &table.primary_key {
         let mut of_column = conditions.iter().filter(|of| of.column.id == *id);
         let values = of_column.find_map(Condition::listed_keys)?;
-        if keys.len() * values.len() > ROW_KEYS_MAX {
+        let size = |keys: &[Vec<u8>]| keys.iter().map(Vec::len).sum::<usize>();
+        let copied = size(&keys) * values.len().saturating_sub(1)
+            + size(values) * keys.len().saturating_sub(1);
+        if keys.len() * values.len() > ROW_KEYS_MAX || copied > ROW_KEYS_MAX_BYTES {
             return None;
         }
         let mut longer = Vec::with_capacity(keys.len() * values.len());

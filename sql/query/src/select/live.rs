@@ -114,6 +114,20 @@ impl LiveSelect {
         }
     }
 
+    /// Returns the memory that the texts take, in bytes.
+    pub fn held_bytes(&self) -> usize {
+        match self {
+            LiveSelect::Parts {
+                table,
+                columns,
+                condition,
+            } => (columns.iter().chain(condition).chain([table]))
+                .map(String::capacity)
+                .sum(),
+            LiveSelect::Sql(text) => text.capacity(),
+        }
+    }
+
     fn parse(&self) -> types::Result<Parsed> {
         if self
             .texts()

@@ -3,6 +3,9 @@
 //!
 //! The result is the same as that of [`crate::engine`], which runs all other queries. Both find the
 //! rows by the same keys; see [`crate::tables::ranges`] and [`crate::tables::index_order`].
+//!
+//! They can differ in the order of ties and in their errors. So under policies, only the statement
+//! and its visible rows may choose between them, and not the work that hidden rows cause.
 
 use std::sync::Arc;
 
@@ -49,7 +52,7 @@ impl QueryEngine {
                 Some(keys) => lookup.by_row_keys(keys)?,
                 // The statement has its own thread, because this lookup took too long on a shared
                 // one, or because the rows are returned piece by piece.
-                None if work::has_own_thread() => None,
+                None if work::has_own_thread() && !lookup.has_policies() => None,
                 None => {
                     let keys = self.keys_of(access.table(), session)?;
                     lookup.by_any_key(&keys)?
@@ -128,6 +131,10 @@ impl Lookup<'_> {
         &self.accesses[self.selected.joins.first]
     }
 
+    fn has_policies(&self) -> bool {
+        self.accesses.iter().any(|of| of.filter().is_some())
+    }
+
     fn matches(&self) -> Result<Matches<'_>> {
         Matches::new(self.read, &self.accesses, &self.selected)
     }
@@ -158,13 +165,15 @@ impl Lookup<'_> {
                 return self.first_rows(feed, &order, limit);
             }
         }
-        match ranges::few_row_ranges(self.read, access, keys, &filters, ROWS_MAX)? {
-            Some(found) if found.ranges.len() <= ROWS_MAX => {
-                let pairs = access.scan(self.read, &found.ranges, Direction::Forward);
-                self.rows(pairs, false)
-            }
-            _ => Ok(None),
-        }
+        let found = match access.filter() {
+            Some(_) => Some(ranges::row_ranges(self.read, access, keys, &filters)?),
+            None => ranges::few_row_ranges(self.read, access, keys, &filters, ROWS_MAX)?
+                .filter(|found| found.ranges.len() <= ROWS_MAX),
+        };
+        found.map_or(Ok(None), |found| {
+            let pairs = access.scan(self.read, &found.ranges, Direction::Forward);
+            self.rows(pairs, false)
+        })
     }
 
     /// Returns the order of the result, if only the table that is read first determines it.

@@ -11,8 +11,8 @@ use super::plain_joins::Partner;
 use super::plain_select::{Output, Selected};
 use crate::tables::row_reader::{RowAccess, RowReader};
 
-/// Maximum number of rows that are read without DataFusion. Reading more takes longer than planning
-/// the query.
+/// Maximum number of visible rows that are read without DataFusion. Reading more takes longer than
+/// planning the query.
 pub const ROWS_MAX: usize = 200;
 /// Maximum size of these rows in storage, in bytes.
 const BYTES_MAX: usize = 1 << 20;
@@ -25,9 +25,9 @@ pub struct Matches<'a> {
     readers: Vec<RowReader>,
     /// The values of each row, after bytes that sort in the order of ORDER BY.
     found: Vec<(Vec<u8>, Vec<Value>)>,
-    /// Number of rows that have been read from the first table.
+    /// Number of visible rows that have been read from the first table.
     rows: usize,
-    /// Size of all rows that have been read.
+    /// Size of all visible rows that have been read.
     bytes: usize,
 }
 
@@ -69,11 +69,11 @@ impl<'a> Matches<'a> {
     /// the query instead.
     pub fn add(&mut self, pair: Pair) -> Result<bool> {
         let Selected { sources, joins, .. } = self.selected;
-        self.rows += 1;
-        if self.rows > ROWS_MAX || self.bytes + pair.1.len() > BYTES_MAX {
+        let values = self.matching(joins.first, &pair, &joins.conditions)?;
+        if self.rows > ROWS_MAX || self.bytes > BYTES_MAX {
             return Ok(false);
         }
-        let Some(mut values) = self.matching(joins.first, &pair, &joins.conditions)? else {
+        let Some(mut values) = values else {
             return Ok(true);
         };
         if let (false, Some(last)) = (joins.partners.is_empty(), sources.last()) {
@@ -110,12 +110,13 @@ impl<'a> Matches<'a> {
         (key, stored): &Pair,
         conditions: &[Condition<'_>],
     ) -> Result<Option<Vec<Value>>> {
-        self.bytes += stored.len();
         work::step(1)?;
         let reader = &self.readers[source];
         let Some(row) = reader.visible(key, stored)? else {
-            return Ok(None);
+            return Ok(work::step_over(stored.len()).map(|()| None)?);
         };
+        self.rows += usize::from(source == self.selected.joins.first);
+        self.bytes += stored.len();
         let (_, values) = reader.values(&row)?;
         Ok(conditions::all_hold(conditions, &values)?.then_some(values))
     }

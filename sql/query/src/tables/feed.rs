@@ -20,7 +20,7 @@ use super::walk::Walk;
 use super::ways::Way;
 use crate::limits::FIRST_ROWS_MAX;
 
-/// A larger row is not kept in memory, but read again.
+/// A larger row is not kept, but read again. A row of a table in memory could be gone by then.
 const KEPT_ROW_MAX_BYTES: usize = 4 << 10;
 
 /// Replaces [`FIRST_ROWS_MAX`] for a whole table in a transaction, whose reads have a limit.
@@ -67,7 +67,8 @@ impl Places {
                 encoding::put_ordered(&mut place, &values[*at], *order);
             }
         }
-        let stored = (stored.len() <= KEPT_ROW_MAX_BYTES).then_some(stored);
+        let is_kept = stored.len() <= KEPT_ROW_MAX_BYTES || self.reader.access.table().is_relayed();
+        let stored = is_kept.then_some(stored);
         Ok(Some((place, FoundRow { key, stored })))
     }
 }
@@ -185,7 +186,7 @@ impl Feed {
         if let Some(at) = race::winner(&mut self.rivals, read, table, count)? {
             let winner = self.rivals.swap_remove(at);
             for key in winner.found {
-                if !winner.is_sifted {
+                if !winner.is_sifted && !table.is_relayed() {
                     rows.push(FoundRow { key, stored: None });
                 } else if let Some(stored) = read.get(&key)? {
                     rows.extend(places.row(read, (key, stored))?.map(|(_, row)| row));

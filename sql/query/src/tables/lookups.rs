@@ -13,7 +13,7 @@ use super::bounds::{self, Allowed};
 use super::keys::{IndexKeys, KeyPart};
 use super::row_reader::RowAccess;
 use super::search::sieve::Sieve;
-use crate::limits::RANGES_MAX;
+use crate::limits::{LOOKUP_KEY_BYTES, RANGES_MAX};
 
 /// A lookup of at most this many unique values is preferred to all others.
 const POINTS_MAX: usize = 16;
@@ -77,7 +77,8 @@ pub struct Lookup<'a> {
 
 impl<'a> Lookup<'a> {
     /// Returns the keys within all these bounds. A list of values is ignored if it would raise the
-    /// number of prefixes beyond `most`, or that of combinations beyond [`RANGES_MAX`].
+    /// number of prefixes beyond `most`, or that of combinations beyond [`RANGES_MAX`]. So is a
+    /// bound that would make the keys larger than `most` ones of [`LOOKUP_KEY_BYTES`].
     pub fn new(
         access: &RowAccess,
         (index, parts): (Option<&'a IndexKeys>, &'a [KeyPart]),
@@ -96,14 +97,22 @@ impl<'a> Lookup<'a> {
         };
         for (at, part) in parts.iter().enumerate() {
             let lists = || bounds.iter().flat_map(move |of| &of[at].lists);
-            let count = lookup.prefixes.len();
+            let (count, bytes) = (lookup.prefixes.len(), total_bytes(&lookup.prefixes));
             let fits = |list: &&Vec<Vec<u8>>| {
                 let product = count.saturating_mul(list.len());
-                product <= most && product <= RANGES_MAX.max(count).max(list.len())
+                product <= most
+                    && product <= RANGES_MAX.max(count).max(list.len())
+                    && bytes * list.len() + count * total_bytes(list) <= most * LOOKUP_KEY_BYTES
             };
             let Some(shortest) = lists().min_by_key(|list| list.len()).filter(fits) else {
                 let limits = bounds.iter().flat_map(|of| &of[at].limits);
-                lookup.limits = limits.cloned().collect();
+                let fits = |limit: &&Allowed| match limit {
+                    Allowed::From { value, .. } | Allowed::To { value, .. } => {
+                        count * value.text_bytes() <= most * LOOKUP_KEY_BYTES
+                    }
+                    Allowed::OneOf(_) | Allowed::NotNull => true,
+                };
+                lookup.limits = limits.filter(fits).cloned().collect();
                 lookup.is_unique = false;
                 break;
             };
@@ -137,7 +146,9 @@ impl<'a> Lookup<'a> {
             let sieve = Sieve::of(index, filters)?;
             // Postings can only be found if all values before their lexemes are known.
             if let Sieve::Words(words) = &*sieve
-                && (self.listed < self.parts.len() || self.prefixes.len() * words.count() > most)
+                && (self.listed < self.parts.len()
+                    || self.prefixes.len() * words.count() > most
+                    || total_bytes(&self.prefixes) * words.count() > most * LOOKUP_KEY_BYTES)
             {
                 return None;
             }
@@ -220,6 +231,11 @@ impl<'a> Lookup<'a> {
                 && are_among(other.bounded(), self.bounded())
                 && condition.all(|filter| self.condition().contains(filter)))
     }
+}
+
+/// Returns the size of some keys together.
+fn total_bytes(keys: &[Vec<u8>]) -> usize {
+    keys.iter().map(Vec::len).sum()
 }
 
 /// Returns the prefix of the keys of the owner's rows, or of their entries in an index.

@@ -111,6 +111,7 @@ impl<'a, 'f> Choices<'a, 'f> {
             let condition = index.into_iter().flat_map(|index| &index.condition);
             let is_open = |needed: &&Expr| !filters.iter().any(|of| implied::implies(of, needed));
             let open: Vec<&Expr> = condition.filter(is_open).collect();
+            work::step(0)?;
             let common = PartBounds::of(parts, filters);
             if open.is_empty() {
                 let lookup = Lookup::new(access, key, &[&common[..]], LOOKUP_ROWS_MAX);

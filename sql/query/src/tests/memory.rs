@@ -301,3 +301,15 @@ fn full_joins_that_merge_a_column() {
     let rows = run(&format!("SELECT count(day) FROM {from}"), &[]).unwrap();
     assert_eq!(rows.rows, [[Value::BigInt(24)]]);
 }
+
+#[test]
+fn a_small_array_counts_without_its_buffer() {
+    for few in [
+        "SELECT n FROM generate_series(1, 9000) n WHERE n <= 3",
+        "SELECT id FROM demo.docs ORDER BY id LIMIT 3",
+    ] {
+        let sql =
+            format!("SELECT count(*) FROM generate_series(1, 9000) i WHERE i = ANY (ARRAY({few}))");
+        assert_eq!(run(&sql, &[]).unwrap().rows, [[Value::BigInt(3)]]);
+    }
+}

@@ -17,3 +17,4 @@ mod results;
 mod selects;
 mod semantics;
 mod system;
+mod vanishing_rows;

@@ -84,7 +84,7 @@ impl Probe<'_, '_> {
                     }
                     let rows = seeker.feed.next_rows(read, &places, seeker.found, limit);
                     let rows = rows.map_err(boxed)?;
-                    all.add(&rows);
+                    all.add(&rows, scan.stored.table.is_relayed());
                     if !seeker.feed.has_ended() {
                         running.insert(row_of(&keys, seeker.row)?, (at, seeker.row));
                         portions.extend(rows);
@@ -260,11 +260,14 @@ struct Collected {
 }
 
 impl Collected {
-    fn add(&mut self, rows: &[FoundRow]) {
+    /// `may_vanish` is true if the rows cannot be read again.
+    fn add(&mut self, rows: &[FoundRow], may_vanish: bool) {
         self.count += rows.len();
         for FoundRow { key, stored } in rows {
             self.bytes += stored.as_ref().map_or(0, Vec::len);
-            let kept = stored.as_ref().filter(|_| self.bytes <= KEPT_MAX_BYTES);
+            let kept = stored
+                .as_ref()
+                .filter(|_| may_vanish || self.bytes <= KEPT_MAX_BYTES);
             self.rows.insert(key.clone(), kept.cloned());
         }
     }

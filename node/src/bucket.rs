@@ -16,6 +16,7 @@ use service::files::{BUCKET_TIMEOUT, Bucket};
 use storage::chunks::HEADER_BYTES;
 use types::limits::FILE_CHUNK_BYTES;
 
+use crate::backup::secrets::without_secrets;
 use crate::backup::target;
 
 struct Store {
@@ -97,25 +98,9 @@ fn failed(error: Error) -> io::Error {
     io::Error::other(without_secrets(&error.to_string()))
 }
 
-/// Removes the credentials of URLs, and all of a store's XML except its code. The rest can repeat
-/// the headers of the request.
-fn without_secrets(error: &str) -> String {
-    let (text, xml) = error.split_once('<').unwrap_or((error, ""));
-    let code = xml.split('<').find_map(|tag| tag.strip_prefix("Code>"));
-    let words = text.split_whitespace().chain(code);
-    let words = words.map(|word| word.rsplit('@').next().unwrap_or(word));
-    words.collect::<Vec<_>>().join(" ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_error_has_no_credentials() {
-        let error = "GET http://me:secret@host/a: <Error><Code>Denied</Code><Token>secret</Token>";
-        assert_eq!(without_secrets(error), "GET host/a: Denied");
-    }
 
     #[tokio::test]
     async fn an_object_in_a_directory_is_deleted_with_its_broken_writes() {

@@ -170,7 +170,12 @@ pub struct ServeArgs {
     pub log_catch_up_bytes: Option<u64>,
     /// Target of the leader's scheduled backups: file:///DIRECTORY or s3://BUCKET/PATH; use the
     /// same backup options on all nodes
-    #[arg(long, env = "DUET_BACKUP_TO", value_name = "TARGET")]
+    #[arg(
+        long,
+        env = "DUET_BACKUP_TO",
+        hide_env_values = true,
+        value_name = "TARGET"
+    )]
     pub backup_to: Option<String>,
     /// Seconds between scheduled backups [default: 86400]
     #[arg(long, env = "DUET_BACKUP_SECONDS", value_name = "N")]

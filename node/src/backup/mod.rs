@@ -16,5 +16,6 @@ pub mod replay;
 mod running;
 pub mod schedule;
 pub mod seal;
+pub mod secrets;
 pub mod source;
 pub mod target;

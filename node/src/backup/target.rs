@@ -34,6 +34,7 @@ use url::Url;
 use super::error::BackupError;
 use super::progress;
 use super::seal::{OVERHEAD_BYTES, Seal, is_sealed};
+use super::secrets::{shown_url, without_secrets};
 use crate::private;
 
 /// Timeout of a request to an S3-compatible store. A slow connection needs this for a large part.
@@ -48,6 +49,7 @@ const SEALED: &str = "is encrypted; give its key with --key-file";
 #[derive(Clone, Debug)]
 pub struct Target {
     store: Arc<dyn ObjectStore>,
+    /// The URL for messages, without credentials.
     url: String,
     /// The key, if the target is encrypted.
     seal: Option<Arc<Seal>>,
@@ -125,9 +127,10 @@ impl Target {
     }
 
     fn open_parsed(url: &Url) -> Result<Target, BackupError> {
+        let shown = shown_url(url.as_str());
         let opened = match directory(url) {
             Some(directory) if !directory.is_dir() => {
-                let message = format!("{url}: there is no such directory");
+                let message = format!("{shown}: there is no such directory");
                 return Err(BackupError::Failed(message));
             }
             Some(directory) => LocalFileSystem::new_with_prefix(directory)
@@ -135,8 +138,8 @@ impl Target {
             None => bucket(url, REQUEST_TIMEOUT, retries()),
         };
         Ok(Target {
-            store: opened.map_err(|error| failed(url.as_str(), &error))?,
-            url: url.to_string(),
+            store: opened.map_err(|error| failed(&shown, &error))?,
+            url: shown,
             seal: None,
             is_of_node: false,
         })
@@ -202,7 +205,7 @@ impl Target {
         }
     }
 
-    /// Returns the URL of the target.
+    /// Returns the URL of the target for messages, without credentials.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -332,12 +335,13 @@ pub fn sha256(bytes: &[u8]) -> String {
 }
 
 fn failed(url: &str, error: &Error) -> BackupError {
-    BackupError::Failed(format!("{url}: {error}"))
+    BackupError::Failed(format!("{url}: {}", without_secrets(&error.to_string())))
 }
 
 /// Parses the URL of a directory or a bucket.
 pub fn parse(url: &str) -> Result<Url, BackupError> {
     let wrong = |reason: &str| {
+        let url = shown_url(url);
         let message = format!("{url}: {reason}; use file:///DIRECTORY or s3://BUCKET/PATH");
         BackupError::Usage(message)
     };
@@ -416,6 +420,27 @@ mod tests {
         ] {
             let refused = parse(url).unwrap_err();
             assert!(matches!(refused, BackupError::Usage(_)), "{url}");
+        }
+    }
+
+    #[test]
+    fn the_messages_of_a_target_have_no_credentials() {
+        for url in ["s3://key:hid/den@bucket", "https://key:hidden@host/a"] {
+            let refused = check(url).unwrap_err();
+            assert!(!refused.contains("hid"), "{refused}");
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let url = Url::from_file_path(dir.path()).unwrap();
+        let missing = Target::open(&format!("{url}/none?key=hidden")).unwrap_err();
+        let target = Target::open(&format!("{url}?key=hidden")).unwrap();
+        assert_eq!(target.url(), url.as_str());
+        let failed = target.failed(&Error::Generic {
+            store: "S3",
+            source: "<Error><Code>InvalidToken</Code><Token-0>hidden</Token-0></Error>".into(),
+        });
+        assert!(failed.to_string().ends_with("InvalidToken"), "{failed}");
+        for error in [missing, failed] {
+            assert!(!error.to_string().contains("hidden"), "{error}");
         }
     }
 

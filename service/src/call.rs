@@ -1,6 +1,7 @@
 //! Calls and replies: the form of every request and response, whether a client uses HTTP or
 //! PostgreSQL's protocol, or another node forwards the request.
 
+use std::fmt;
 use std::marker::PhantomData;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::sql::BoundStatement;
 use super::topics::ReleaseRequest;
 use crate::deadline::Deadline;
 use crate::delivery::OnUndelivered;
+use crate::logged::logged;
 use crate::session::ClientSession;
 
 /// The user who sent a request. The role is not part of it; the node that serves the call reads it
@@ -373,7 +375,6 @@ impl Reply {
 }
 
 /// Reason why a node did not serve a call.
-#[derive(Debug)]
 pub enum CallFailure {
     /// The call failed with this error.
     Error(Error),
@@ -382,6 +383,23 @@ pub enum CallFailure {
     /// The call may have been appended to the log, and this node cannot find out. The leader of the
     /// next term can tell. The contained error is for callers that do not wait for that leader.
     Lost(Error),
+}
+
+/// Background work logs its failures in this form, so it has only the text of [`logged`]. A defect
+/// keeps its message, which no client gets.
+impl fmt::Debug for CallFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, error) = match self {
+            CallFailure::Error(error) => ("Error", error),
+            CallFailure::NotLeader => return f.write_str("NotLeader"),
+            CallFailure::Lost(error) => ("Lost", error),
+        };
+        let text = match error.code {
+            ErrorCode::InternalError => error.to_string(),
+            _ => logged(error),
+        };
+        f.debug_tuple(name).field(&text).finish()
+    }
 }
 
 impl From<Error> for CallFailure {
@@ -425,6 +443,14 @@ mod tests {
     use super::*;
     use crate::handler::Handler;
     use crate::sql::Sql;
+
+    #[test]
+    fn a_logged_failure_quotes_no_row_and_has_no_raw_escapes() {
+        let shown = |code| format!("{:?}", CallFailure::new(code, "text\n"));
+        let violation = r#"Error("UNIQUE_VIOLATION (SQLSTATE 23505)")"#;
+        assert_eq!(shown(ErrorCode::UniqueViolation), violation);
+        assert_eq!(shown(ErrorCode::DiskFull), r#"Error("DISK_FULL: text\n")"#);
+    }
 
     #[test]
     fn a_list_is_refused_as_a_request_body() {

@@ -35,6 +35,7 @@ use wire::results::ResultSet;
 
 use crate::deadline::Deadline;
 use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
+use crate::logged::logged;
 
 pub use self::schedules::{Overdue, overdue};
 use super::call::CallFailure;
@@ -198,8 +199,12 @@ impl JobService {
         let (outcome, index) = proposed?;
         let is_applied = matches!(outcome, Outcome::Applied(_));
         if is_applied && !job.is_running() {
-            let Job { id, statement, .. } = &job;
-            tracing::info!(job = id, statement, state = ?job.state, "background job ended");
+            let error = job.state.error().as_ref().map(logged);
+            tracing::info!(
+                job = id,
+                error,
+                "background job ended; system.jobs has its text"
+            );
             return Ok(None);
         }
         let index = index.filter(|_| is_applied && !is_shared);

@@ -35,6 +35,7 @@ pub mod handler;
 pub mod inject;
 pub mod jobs;
 pub mod live;
+pub mod logged;
 pub mod memory;
 pub mod operation;
 pub mod operations;

@@ -12,6 +12,7 @@ use axum::response::Response;
 use futures::Stream;
 use service::call::Reply;
 use service::handler::Handler;
+use service::logged::logged;
 use service::memory::Unsent;
 use service::operation::ErrorShape;
 use service::sql::{ResultPart, ResultStream, RowsRequest, Sql};
@@ -147,7 +148,7 @@ fn parts(
                 ));
             }
         };
-        tracing::info!(%error, "a streamed result is incomplete");
+        tracing::info!(error = logged(&error), "a streamed result is incomplete");
         let Some(describe) = describe else {
             return Some((Err(error), Rest::Nothing));
         };

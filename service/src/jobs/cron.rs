@@ -27,7 +27,10 @@ impl JobService {
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         if matches!(outcome, Outcome::Applied(_)) {
             for schedule in stopped {
-                tracing::warn!(%schedule, "a schedule has stopped; correct it with ALTER SCHEDULE");
+                tracing::warn!(
+                    schedule,
+                    "a schedule has stopped; correct it with ALTER SCHEDULE"
+                );
             }
         }
         Ok(true)

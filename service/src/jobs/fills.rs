@@ -13,6 +13,7 @@ use types::schema::Index;
 use super::JobService;
 use crate::deadline::Deadline;
 use crate::limits::JOB_WAIT_INTERVAL_MS;
+use crate::logged::logged;
 
 impl JobService {
     /// Waits until these tables have no index that a transaction has left to a job.
@@ -20,7 +21,7 @@ impl JobService {
         for table in tables {
             let waited = self.wait_for_fill(*table, |of| of.staleness.is_some(), deadline);
             if let Err(error) = Box::pin(waited).await {
-                tracing::debug!(%error, "stopped waiting for an index");
+                tracing::debug!(error = logged(&error), "stopped waiting for an index");
                 return;
             }
         }

@@ -16,6 +16,7 @@ use types::schema::{Table, Topic};
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
 use crate::limits::DUE_INTERVAL_MS;
+use crate::logged::logged;
 
 /// See [`DUE_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(DUE_INTERVAL_MS);
@@ -215,7 +216,7 @@ impl JobService {
                 table = record.qualified_name(),
                 topic,
                 errors = errors.len(),
-                %error,
+                error = logged(error),
                 "scheduled messages were sent without their KEY, WHERE or new columns"
             );
         }

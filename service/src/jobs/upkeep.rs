@@ -41,7 +41,8 @@ impl JobService {
                         Ok(true) => pause = began.elapsed(),
                         Ok(false) => {}
                         Err(CallFailure::Error(error)) if !error.retryable() => {
-                            tracing::warn!(%error, "upkeep failed; trying again later");
+                            let failure = CallFailure::Error(error);
+                            tracing::warn!(?failure, "upkeep failed; trying again later");
                         }
                         Err(failure) => {
                             tracing::debug!(?failure, "upkeep failed; trying again later");

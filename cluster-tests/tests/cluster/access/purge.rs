@@ -1,9 +1,12 @@
 //! DROP USER … PURGE erases a user, and leaves the data of all others as it is.
 
 use std::path::Path;
+use std::time::Duration;
 
+use client::RequestOptions;
+use client::api::SqlRequest;
 use cluster_tests::user::payload;
-use cluster_tests::{Cluster, User, live};
+use cluster_tests::{Cluster, User, live, wait};
 use serde_json::{Value, json};
 
 use crate::statements::files::{cell, download, form, path, upload};
@@ -152,6 +155,42 @@ async fn a_backup_after_a_purge_has_none_of_the_users_text() {
         assert_eq!(consume(&root, topic, group, 100).await.1, json!([]));
     }
     cluster.duet_ok(&["cluster", "check"]).await;
+}
+
+#[tokio::test]
+async fn the_log_of_a_node_gets_no_text_that_a_purge_would_have_to_erase() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok(&format!(
+        "CREATE NAMESPACE d; CREATE USER TABLE d.t (body TEXT PRIMARY KEY, n INT);
+         EXECUTE AS USER 'ann' (INSERT INTO d.t VALUES ('{SECRET}', 0))"
+    ))
+    .await;
+    let task = "EXECUTE AS EVERY USER (UPDATE d.t SET n = body::int)";
+    let reply = root.sql(task).await;
+    assert!(reply.body.to_string().contains(SECRET), "{reply:?}");
+
+    let request = SqlRequest::new(format!(
+        "SELECT ('1' || repeat('{SECRET}', (i / 90000)::int))::int AS n
+         FROM generate_series(1, 100000) AS g(i)"
+    ));
+    let (client, options) = (cluster.client(), RequestOptions::read());
+    let mut rows = client.row_lines(&request, &options).await.unwrap();
+    let error = loop {
+        match rows.next().await {
+            Ok(row) => assert!(row.is_some(), "the result ended without an error"),
+            Err(error) => break error,
+        }
+    };
+    assert!(error.to_string().contains(SECRET), "{error}");
+
+    let lines = ["background job ended", "a streamed result is incomplete"];
+    let log = wait::until("both are logged", Duration::from_secs(60), async || {
+        let log = std::fs::read_to_string(cluster.nodes()[0].log()).ok()?;
+        lines.iter().all(|line| log.contains(*line)).then_some(log)
+    })
+    .await;
+    assert!(!log.contains(SECRET), "{log}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use client::ErrorCode;
 use unicode_width::UnicodeWidthStr;
 
+use super::secrets::may_have_secret;
 use crate::backup::error::BackupError;
 pub use crate::backup::error::is_temporary;
 
@@ -122,7 +123,7 @@ impl CliError {
     }
 
     /// Returns the error of a request whose statements are `text`. Shows the position of the error
-    /// in the text, if the server has reported it.
+    /// in the text, if the server has reported it. Repeats no text that may be a secret.
     pub fn statement(mut error: client::Error, text: &str) -> CliError {
         // The number of the statement helps only if there are several.
         if let client::Error::Refused(refused) = &mut error {
@@ -130,7 +131,16 @@ impl CliError {
         }
         let details = error.received().map(|received| received.details);
         let position = details.and_then(|details| details.line.zip(details.column));
-        match position.and_then(|(line, column)| place(text, line, column)) {
+        let Some((line, column)) = position else {
+            return CliError::Client(error);
+        };
+        if let client::Error::Refused(refused) = &mut error
+            && may_have_secret(&statement_up_to(text, line, column))
+        {
+            hide_token(&mut refused.message);
+        }
+        let is_public = !may_have_secret(&statement_up_to(text, line, u64::MAX));
+        match place(text, line, column).filter(|_| is_public) {
             Some(place) => CliError::Statement { error, place },
             None => CliError::Client(error),
         }
@@ -206,6 +216,26 @@ impl CliError {
     }
 }
 
+/// Returns the text up to a position, without the statements that end with an earlier line. Line
+/// and column count from 1.
+fn statement_up_to(text: &str, line: u64, column: u64) -> String {
+    let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let mut lines: Vec<&str> = text.lines().take(count(line)).collect();
+    let last = lines.pop().unwrap_or_default();
+    let last: String = last.chars().take(count(column)).collect();
+    let end = lines.iter().rposition(|of| of.trim_end().ends_with(';'));
+    format!("{}\n{last}", lines[end.map_or(0, |at| at + 1)..].join("\n"))
+}
+
+/// Removes the token that a syntax error quotes. The token can itself contain quotes.
+fn hide_token(message: &mut String) {
+    const BEFORE: &str = "at or near \"";
+    if let Some(start) = message.find(BEFORE).map(|at| at + BEFORE.len()) {
+        let length = message[start..].rfind('"').unwrap_or(message.len() - start);
+        message.replace_range(start..start + length, "…");
+    }
+}
+
 /// Returns a line of a text with a mark below a column, as psql does. Line and column count from 1.
 /// None if the text has no such position.
 fn place(text: &str, line: u64, column: u64) -> Option<String> {
@@ -227,7 +257,40 @@ fn place(text: &str, line: u64, column: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use client::api::ReceivedError;
+
     use super::*;
+
+    /// Returns what the CLI prints for the server's syntax error in a text.
+    fn printed(text: &str) -> String {
+        let error = sql::parse(text).unwrap_err();
+        let (line, column) = error.details.position.unwrap();
+        let mut received = ReceivedError::read(400, b"");
+        received.message = error.message;
+        (received.details.line, received.details.column) = (Some(line), Some(column));
+        CliError::statement(client::Error::Refused(Box::new(received)), text).to_string()
+    }
+
+    #[test]
+    fn a_syntax_error_repeats_no_secret() {
+        for text in [
+            "CREATE USER ann WITH PASSWORD 'xyzzy' ROL dba",
+            "CRATE USER ann WITH PASSWORD 'xyzzy'",
+            "CREATE USER ann PASWORD 'xyzzy'",
+            "ALTER USER ann 'xyzzy'",
+            "ALTER USER ann PASSWORD\n  \"xyzzy\"",
+            "ALTER USER ann PASSWORD 1xyzzy",
+            "ALTER USER ann PASSWORD 'xyzzy",
+            "SELEC 1; ALTER USER ann PASSWORD 'xyzzy'",
+            "ALTER CONSUMER GROUP 'g' ON t WITH (wake_secret 'whsec_xyzzy')",
+            "ALTER SYSTEM SET files_to 's3://key:xyzzy@bucket' now",
+        ] {
+            let said = printed(text);
+            assert!(said.contains("(line ") && !said.contains("xyzzy"), "{said}");
+        }
+        let said = printed("ALTER USER ann PASSWORD 'xyzzy';\nCREATE USER TABLE t (a INT) oops");
+        assert!(said.contains("LINE 2: CREATE USER TABLE t"), "{said}");
+    }
 
     #[test]
     fn the_mark_is_below_the_error() {

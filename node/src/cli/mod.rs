@@ -18,6 +18,7 @@ mod migrate;
 mod new_cluster;
 pub mod output;
 mod row_types;
+mod secrets;
 mod sql;
 mod terminal;
 mod text_file;

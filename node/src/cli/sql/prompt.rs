@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config};
-use sql::statement::WAKE_SECRET_PREFIX;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::complete::{Names, PromptHelper};
@@ -13,6 +12,7 @@ use super::pager::Screen;
 use super::session::{Remaining, Session};
 use super::split::Open;
 use crate::cli::error::CliError;
+use crate::cli::secrets::may_have_secret;
 use crate::cli::terminal;
 
 /// Number of statements in the history file.
@@ -112,7 +112,7 @@ impl Typed {
     /// Adds the lines to the history as one entry, unless they may contain a secret.
     fn remember(&mut self, editor: &mut Editor) {
         let lines = std::mem::take(&mut self.lines);
-        if lines.contains(WAKE_SECRET_PREFIX) || lines.to_lowercase().contains("password") {
+        if may_have_secret(&lines) {
             return;
         }
         // The editor refuses only an entry that repeats the last one.

@@ -30,8 +30,8 @@ pub use sql_catalog::sequences::SequenceSession;
 pub use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
 pub use sql_catalog::uploads::Uploads;
 pub use sql_catalog::{
-    allow_list, answer, audit, catalog, cron, permissions, sequences, shares, temporary, uploads,
-    work,
+    allow_list, answer, audit, catalog, cron, permissions, purges, sequences, shares, temporary,
+    uploads, work,
 };
 pub use sql_functions::postgres::forget_regexes;
 pub use sql_functions::time_zone::TimeZone;

@@ -15,6 +15,7 @@ pub mod locks;
 pub mod message_limits;
 pub mod message_tables;
 pub mod permissions;
+pub mod purges;
 pub mod rounds;
 pub mod sequences;
 pub mod session;

@@ -95,6 +95,9 @@ async fn spread(root: &User, ann: &User, bob: &User) -> [String; 2] {
          INSERT INTO d.rooms VALUES (2, '{SECRET}')"
     ))
     .await;
+    let copy = "UPDATE d.rooms SET note = note RETURNING note";
+    let reply = root.sql_on(url, copy, &[("Idempotency-Key", "copy")]).await;
+    assert!(reply.body.to_string().contains(SECRET), "{reply:?}");
     root.ok("UPDATE d.rooms SET note = ''").await;
     bob.ok(&ask("last")).await;
     let sql = format!("INSERT INTO d.notes VALUES (1, '{SECRET}', FILE('{SECRET}'))");
@@ -129,10 +132,27 @@ async fn a_backup_after_a_purge_has_none_of_the_users_text() {
     let leases = spread(&root, &ann, &bob).await;
     assert!(backup_holds(&cluster, SECRET).await);
     let before = ends(&root).await;
+    let url = cluster.urls().remove(0);
+    let are_lost = async || {
+        let mut lost = Vec::new();
+        for (user, column) in [(&root, "note"), (&root, "id"), (&bob, "note")] {
+            let sql = format!("UPDATE d.rooms SET note = '' WHERE id = 1 RETURNING {column}");
+            let reply = user
+                .sql_on(&url, &sql, &[("Idempotency-Key", column)])
+                .await;
+            lost.push(reply.results()[0]["result_lost"] == true);
+        }
+        lost
+    };
+    // The second round gets the stored responses.
+    for _ in 0..2 {
+        assert_eq!(are_lost().await, [false; 3]);
+    }
 
     root.ok("ALTER USER ann NOLOGIN; DROP USER ann PURGE").await;
 
     assert!(!backup_holds(&cluster, SECRET).await);
+    assert_eq!(are_lost().await, [true, false, false]);
     assert_eq!(ends(&root).await, before);
     cluster.duet_ok(&["cluster", "check"]).await;
     let locked = root.cells("SELECT is_locked_out FROM system.user_settings");

@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
+use sql::purges::ANYBODY;
 use sql::{Answer, Statement};
 use types::Result;
 use types::command::Idempotency;
 use types::outcome::{Outcome, Replayed};
-use wire::results::ResultSet;
+use types::schema::Role;
+use wire::results::{DataType, ResultSet};
 
 use super::{Committer, Unit};
 use crate::call::key_reused;
@@ -41,8 +43,16 @@ impl Committer<'_, '_> {
         if has_all && results.len() == 1 {
             return None;
         }
-        let answer = render::stored(results);
+        let mut answer = render::stored(results);
         let fits = !has_all && self.may_store(answer.len());
+        // A worker or an administrator returns rows about other users without naming them. Apply
+        // erases a response by any `as_user` in its text, and a replay ignores the unknown field.
+        let own = self.cx.call.caller.as_ref().map(|of| of.user.as_str());
+        let is_unnamed = |of: &ResultSet| of.as_user.as_deref() == own && has_text(of);
+        if fits && results.iter().any(is_unnamed) && self.cx.role() > Role::User {
+            let about = serde_json::json!({"as_user": ANYBODY});
+            answer.push_str(&format!(",\"about\":{about}"));
+        }
         Some(Idempotency {
             key,
             ordinal: u32::try_from(last).unwrap_or(u32::MAX),
@@ -132,4 +142,12 @@ impl Committer<'_, '_> {
         };
         self.with_receipt(results, replayed.index, &replayed.messages)
     }
+}
+
+/// Returns true if a result has notices, or cells that can hold text.
+fn has_text(result: &ResultSet) -> bool {
+    use DataType::{Array, Bytes, File, Json, Text};
+    let mut types = result.schema.iter().flatten().map(|of| of.data_type);
+    let has_column = types.any(|of| matches!(of, Text | Json | Bytes | File | Array));
+    (has_column && result.row_count > 0) || !result.notices.is_empty()
 }

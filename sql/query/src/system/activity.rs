@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use sql_catalog::catalog::Catalog;
+use sql_catalog::purges::is_purged_since;
 use sql_catalog::session::Session;
 use sql_catalog::work;
-use storage::keys::catalog::dropped_user;
-use storage::{Read, purges};
-use types::ids::{NodeId, Version, WallTimeUs};
+use storage::Read;
+use types::ids::{NodeId, WallTimeUs};
 use types::schema::Role;
 use types::value::{DataType, Value};
 
@@ -91,14 +91,8 @@ impl ActivityRow {
     /// Returns true if PURGE has erased one of the row's users since the row began.
     fn is_purged(&self, read: &dyn Read) -> storage::Result<bool> {
         for user in self.acts_as.iter().chain([&self.user]) {
-            let stored = read.get(&dropped_user(user))?;
-            let mark = stored.as_deref().and_then(Version::split);
-            // The time is the end of a purge. A plain DROP USER replaces it with the creation of
-            // that account, which lies between all earlier purges and the account's statements.
-            match mark.and_then(|(_, time)| <[u8; 8]>::try_from(time).ok()) {
-                Some(purges::UNFINISHED) => return Ok(true),
-                Some(time) if self.started_at < WallTimeUs::from_be_bytes(time) => return Ok(true),
-                _ => {}
+            if is_purged_since(read, user, self.started_at)? {
+                return Ok(true);
             }
         }
         Ok(false)

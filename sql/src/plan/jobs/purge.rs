@@ -14,6 +14,7 @@ use memchr::memmem::Finder;
 use prost::Message;
 use sql_catalog::catalog::{Found, corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
+use sql_catalog::purges::ANYBODY;
 use sql_catalog::session::Session;
 use sql_catalog::unexpected::Reason;
 use sql_catalog::user_types::UserTypes;
@@ -263,9 +264,9 @@ fn search(
         next: following.map(|(kind, _)| kind.prefix()),
         ..StepResult::default()
     };
-    let mut names: Vec<_> = users
-        .iter()
-        .map(|user| (*user, spellings(user), Vec::new()))
+    let anybody = (kind == Kind::Idempotency).then_some(ANYBODY);
+    let mut names: Vec<_> = (users.iter().copied().chain(anybody))
+        .map(|user| (user, spellings(user), Vec::new()))
         .collect();
     let (mut found, mut bytes) = (0, 0);
     for (seen, pair) in read.scan(&range, Direction::Forward).enumerate() {

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sql::allow_list::{UnlistedStatement, entries, not_listed, setting};
 use sql::parse::shapes::Shape;
+use sql::purges::is_purged_since;
 use sql::statement::UserStatements;
 use storage::Read;
 use types::SqlState;
-use types::ids::Version;
+use types::ids::{Version, WallTimeUs};
 use types::limits::{NAME_MAX_BYTES, SQL_MAX_BYTES};
 
 use super::values::bound::BoundStatement;
@@ -27,7 +28,17 @@ pub struct AllowList {
     /// The newest entries that were read, with their version.
     cached: Mutex<(Option<Version>, Entries)>,
     /// The collected statements, the latest last.
-    unlisted: Mutex<VecDeque<UnlistedStatement>>,
+    unlisted: Mutex<VecDeque<Collected>>,
+}
+
+/// An unlisted statement. Its names can be a user's text, which PURGE must erase.
+#[derive(Clone)]
+struct Collected {
+    statement: UnlistedStatement,
+    /// The user who has sent it last.
+    user: String,
+    /// The time of that request.
+    at: WallTimeUs,
 }
 
 /// The point in its life at which a request is checked against the list.
@@ -111,10 +122,16 @@ impl Applicant {
 
 impl AllowList {
     /// Checks a request of the role `user`, unless the list of this state has admitted it before.
+    /// `sender` has the name of that user, and the current time.
     ///
     /// # Errors
     /// With `listed`: PERMISSION_DENIED, and INVALID_SQL if the text has no valid tokens.
-    pub fn check(&self, state: &dyn Read, applicant: &Applicant) -> sql::Result<Names> {
+    pub fn check(
+        &self,
+        state: &dyn Read,
+        applicant: &Applicant,
+        sender: (&str, WallTimeUs),
+    ) -> sql::Result<Names> {
         let (mode, version) = setting(state)?;
         if let Some((_, names)) = applicant.admitted.lock().filter(|(at, _)| *at == version) {
             return Ok(names);
@@ -122,7 +139,7 @@ impl AllowList {
         let names = match mode {
             UserStatements::Listed => enforce(&self.entries(state, version)?, applicant)?,
             UserStatements::Log if applicant.stage != Stage::Text => {
-                self.collect(&self.entries(state, version)?, applicant);
+                self.collect(&self.entries(state, version)?, applicant, sender);
                 Names::Chosen
             }
             UserStatements::Any | UserStatements::Log => Names::Chosen,
@@ -131,7 +148,8 @@ impl AllowList {
         Ok(names)
     }
 
-    /// Returns the collected statements that are valid, and that the list still lacks.
+    /// Returns the collected statements that are valid, and that the list still lacks. Leaves out
+    /// those of users whom PURGE has erased since.
     pub fn unlisted(&self, state: &dyn Read) -> sql::Result<BTreeSet<UnlistedStatement>> {
         let entries = self.entries(state, setting(state)?.1)?;
         let lacks = |found: &UnlistedStatement| {
@@ -146,7 +164,13 @@ impl AllowList {
                 && !Shape::all(&found.text).iter().flatten().any(is_listed)
         };
         let all = self.unlisted.lock().clone();
-        Ok(all.into_iter().filter(lacks).collect())
+        let mut found = BTreeSet::new();
+        for one in all {
+            if !is_purged_since(state, &one.user, one.at)? && lacks(&one.statement) {
+                found.insert(one.statement);
+            }
+        }
+        Ok(found)
     }
 
     fn entries(&self, state: &dyn Read, version: Option<Version>) -> sql::Result<Entries> {
@@ -169,7 +193,7 @@ impl AllowList {
         Ok(all)
     }
 
-    fn collect(&self, entries: &Entries, applicant: &Applicant) {
+    fn collect(&self, entries: &Entries, applicant: &Applicant, (user, at): (&str, WallTimeUs)) {
         let namespace = applicant
             .request
             .namespace
@@ -192,16 +216,22 @@ impl AllowList {
             let Some(text) = sent.entry() else {
                 continue;
             };
-            let found = UnlistedStatement {
+            let statement = UnlistedStatement {
                 text,
                 namespace: namespace.cloned(),
             };
             let mut all = self.unlisted.lock();
-            all.retain(|known| *known != found);
-            all.push_back(found);
-            let mut bytes: usize = all.iter().map(|of| of.text.len()).sum();
+            all.retain(|known| known.statement != statement);
+            all.push_back(Collected {
+                statement,
+                user: user.to_owned(),
+                at,
+            });
+            let mut bytes: usize = all.iter().map(|of| of.statement.text.len()).sum();
             while bytes > UNLISTED_MAX_BYTES || all.len() > UNLISTED_MAX {
-                bytes -= all.pop_front().map_or(0, |oldest| oldest.text.len());
+                bytes -= all
+                    .pop_front()
+                    .map_or(0, |oldest| oldest.statement.text.len());
             }
         }
     }

@@ -268,11 +268,12 @@ impl<'a> Appending<'a> {
             return Ok(());
         }
         let applicant = Applicant::new(Arc::new(BoundStatement::of_text(text)), Stage::Bound);
+        let sender = (self.session.user.name.as_str(), self.session.now);
         let names = self
             .service
             .planning
             .allow_list
-            .check(&*self.view.state, &applicant);
+            .check(&*self.view.state, &applicant, sender);
         match self.service.checked(names)? {
             Names::Chosen => Ok(()),
             Names::Listed | Names::Qualified => {

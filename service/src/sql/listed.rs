@@ -119,7 +119,11 @@ impl SqlService {
         deadline: Instant,
     ) -> Result<()> {
         let (list, moved) = (Arc::clone(&self.planning.allow_list), Arc::clone(applicant));
-        let check = async move { list.check(&*view.state, &moved).map(drop) };
+        let (name, now) = (user.to_owned(), self.consensus.raft().now().wall_time);
+        let check = async move {
+            list.check(&*view.state, &moved, (name.as_str(), now))
+                .map(drop)
+        };
         self.checked(match applicant.sql_bytes() <= SQL_INLINE_MAX_BYTES {
             true => check.await,
             false => self.threads.run(user, deadline, check).await?,

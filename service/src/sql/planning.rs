@@ -125,14 +125,15 @@ impl Planning {
         let caller = call.caller()?;
         let user = self.accounts.account(&*view.state, caller)??;
         let (mut namespace, mut schemas) = (request.namespace.as_ref(), &call.session.schemas[..]);
+        let now = self.consensus.raft().now().wall_time;
         if let Some(applicant) = request
             .applicant
             .as_ref()
             .filter(|_| user.role == Role::User)
         {
-            let names = self
-                .consensus
-                .planned(self.allow_list.check(&*view.state, applicant))?;
+            let sender = (caller.user.as_str(), now);
+            let names = self.allow_list.check(&*view.state, applicant, sender);
+            let names = self.consensus.planned(names)?;
             if names != Names::Chosen {
                 let is_listed =
                     names == Names::Listed && request.namespace == applicant.request.namespace;
@@ -146,7 +147,7 @@ impl Planning {
             relay: self.relay.clone(),
             metrics: Arc::clone(&self.metrics),
             namespace: namespace.cloned(),
-            now: self.consensus.raft().now().wall_time,
+            now,
             sequences: Arc::clone(&request.sequences),
             locking: None,
             rounds: match self.consensus.raft().growth_refused() {

@@ -302,4 +302,10 @@ async fn the_log_keeps_only_its_latest_statements() {
         }
         assert_eq!(root.cells(kept).await, json!([expected]));
     }
+    // PURGE erases the statements of its user, and a plain DROP USER does not.
+    let bob = root.create_with_key("bob", "user").await;
+    bob.ok("SELECT 1").await;
+    root.ok("DROP USER bob; DROP USER ann PURGE").await;
+    let left = root.cells("SELECT statement FROM system.unlisted_statements");
+    assert_eq!(left.await, json!([["select $1"]]));
 }

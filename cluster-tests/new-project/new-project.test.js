@@ -182,12 +182,12 @@ for (const [language, steps] of Object.entries(LANGUAGES)) {
     }
 
     // The first attempt would erase the titles of all three users.
-    const file = join(app, "migrations", "0005_task.sql");
+    const file = join(app, "migrations", "0006_task.sql");
     const copy = "UPDATE chat.todos SET task = upper(title)";
     fs.writeFileSync(file, migration(copy));
-    await dev.prints(/^error: migrations\/0005_task.sql:3: .*EVERY USER/);
+    await dev.prints(/^error: migrations\/0006_task.sql:3: .*EVERY USER/);
     fs.writeFileSync(file, migration(`EXECUTE AS EVERY USER (${copy})`));
-    await dev.prints(/^applied migrations\/0005_task.sql/);
+    await dev.prints(/^applied migrations\/0006_task.sql/);
     await pageStarts(/^up to date/);
     assert.match(fs.readFileSync(join(app, steps.types), "utf8"), /\btask\b/);
 

@@ -27,7 +27,7 @@ async function end(failure?: string): Promise<never> {
 
 async function start(): Promise<void> {
   const { nodes, root } = await startCluster(processes, directory);
-  for (const file of ["schema", "rooms", "limits", "statements"]) {
+  for (const file of ["schema", "rooms", "limits", "statements", "guards"]) {
     await root.sql(readFileSync(new URL(`../${file}.sql`, import.meta.url), "utf8"));
   }
   for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);

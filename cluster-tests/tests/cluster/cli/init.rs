@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cluster_tests::{Cluster, ROOT_PASSWORD, binary};
-use serde_json::Value;
+use cluster_tests::{Cluster, ROOT_PASSWORD, User, binary};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -99,8 +99,59 @@ async fn the_directory_names_the_project() {
     }
 }
 
+/// Checks the points of docs/public.md that depend on a project's migrations.
+async fn assert_ready_for_the_public(root: &User) {
+    root.ok("CREATE TABLE chat.later (id INT PRIMARY KEY)")
+        .await;
+    for (point, violations) in [
+        (
+            "workers have the role service",
+            "SELECT user_id FROM system.users WHERE user_id = 'agent' AND role <> 'service'",
+        ),
+        (
+            "old and new SHARED tables are private",
+            "SELECT table_id FROM system.tables
+             WHERE namespace_id IN ('chat', 'duet') AND access_level = 'PUBLIC'",
+        ),
+        (
+            "tables have policies",
+            "SELECT tablename FROM pg_tables
+             WHERE schemaname = 'chat' AND tablename <> 'later' AND NOT rowsecurity",
+        ),
+        (
+            "messages that start work are limited",
+            "SELECT topic_id FROM system.consumer_groups
+             EXCEPT SELECT topic_id FROM system.topic_limits WHERE user_id IS NULL",
+        ),
+        (
+            "topics have a retention",
+            "SELECT topic_id FROM system.topics WHERE retention_seconds IS NULL",
+        ),
+    ] {
+        assert_eq!(root.cells(violations).await, json!([]), "{point}");
+    }
+    let settings = "SELECT user_statements, user_max_bytes > 0, user_log_bytes_per_hour > 0
+                    FROM system.settings";
+    assert_eq!(root.cells(settings).await, json!([["listed", true, true]]));
+    let checks = "SELECT constraint_name FROM system.constraints
+                  WHERE table_name = 'messages' AND constraint_type = 'CHECK'";
+    assert_eq!(root.cells(checks).await, json!([["question_size"]]));
+    let groups = root
+        .rows("SELECT options FROM system.consumer_groups")
+        .await;
+    assert!(!groups.is_empty());
+    for group in groups {
+        let options: Value = serde_json::from_str(group["options"].as_str().unwrap()).unwrap();
+        let is_fair = options["fair_by"] == "user";
+        assert!(is_fair && options["dead_letter"].is_string(), "{options}");
+        // A worker has 8 handlers by default.
+        let share = options["max_in_flight_per_user"].as_u64();
+        assert!(share.is_some_and(|share| share < 8), "{options}");
+    }
+}
+
 #[tokio::test]
-async fn the_migrations_match_the_row_types_and_create_no_password() {
+async fn the_migrations_match_the_row_types_and_the_checklist_for_the_public() {
     let (_parent, project) = project("typescript").await;
     let cluster = Cluster::start(1).await;
     let run = async |arguments: &[&str]| {
@@ -120,6 +171,7 @@ async fn the_migrations_match_the_row_types_and_create_no_password() {
     let others = "SELECT user_id FROM system.users WHERE role IN ('user', 'service')";
     let users = run(&["sql", "--format", "csv", "-c", others]).await;
     assert_eq!(users.lines().collect::<Vec<_>>(), ["user_id", "agent"]);
+    assert_ready_for_the_public(&cluster.root().await).await;
 }
 
 #[tokio::test]
@@ -152,7 +204,7 @@ async fn projects_have_all_files_that_they_import() {
 #[ignore = "runs the tests of a project twice"]
 async fn the_tests_of_a_project_follow_its_migrations() {
     let (_parent, project) = project("typescript").await;
-    fs::write(project.join("migrations/0005_task.sql"), SECOND_VERSION).unwrap();
+    fs::write(project.join("migrations/0006_task.sql"), SECOND_VERSION).unwrap();
     let printed = ends_with(1, &mut npm_run(&project, "test")).await;
     assert!(printed.contains("fail 1"), "{printed}");
     let agent = project.join("src/agent.ts");

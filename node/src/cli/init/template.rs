@@ -30,6 +30,7 @@ const DATABASE: Files = &[
     ("migrations/0002_limits.sql", example!("limits.sql")),
     ("migrations/0003_statements.sql", example!("statements.sql")),
     ("migrations/0004_worker.sql", example!("project/worker.sql")),
+    ("migrations/0005_guards.sql", example!("guards.sql")),
     ("seed.sql", example!("project/seed.sql")),
 ];
 

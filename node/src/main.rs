@@ -27,7 +27,6 @@ mod wake_ups;
 
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -64,12 +63,25 @@ enum Command {
     Client(cli::Command),
 }
 
-fn main() -> ExitCode {
+/// The exit code that Rust gives a program whose main thread has panicked.
+const EXIT_PANIC: u8 = 101;
+
+fn main() {
+    let code = std::panic::catch_unwind(run).unwrap_or(EXIT_PANIC);
+    // As in an orderly exit, an error here does not change the exit code.
+    drop(std::io::stdout().flush());
+    // An orderly exit would destroy the static objects of RocksDB, and crash a thread that still
+    // uses them. Nothing can wait for all such threads, because a disk may have stalled.
+    signal_hook::low_level::exit(code.into())
+}
+
+/// Runs the command, and returns its exit code.
+fn run() -> u8 {
     // For an invalid command line, clap prints the error and exits with 2.
     match Cli::parse().command {
         Command::Serve(args) if args.print_config => {
             print!("{}", config::sample::render());
-            ExitCode::SUCCESS
+            0
         }
         Command::Serve(args) => match Config::resolve(*args) {
             Ok(config) => {
@@ -77,13 +89,13 @@ fn main() -> ExitCode {
                 #[cfg(feature = "planted")]
                 if let Err(error) = plant() {
                     eprintln!("duet: {error}");
-                    return ExitCode::from(2);
+                    return 2;
                 }
                 serve::run(config)
             }
             Err(error) => {
                 eprintln!("duet: {error}");
-                ExitCode::from(2)
+                2
             }
         },
         Command::Completions { shell } => completions(shell),
@@ -96,7 +108,7 @@ fn main() -> ExitCode {
                 Ok(runtime) => runtime.block_on(cli::run(command)),
                 Err(error) => {
                     eprintln!("duet: cannot start threads: {error}");
-                    ExitCode::FAILURE
+                    1
                 }
             }
         }
@@ -112,18 +124,18 @@ fn plant() -> Result<(), String> {
     types::planted::plant(bug.as_deref(), crash.as_deref())
 }
 
-fn completions(shell: clap_complete::Shell) -> ExitCode {
+fn completions(shell: clap_complete::Shell) -> u8 {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "duet", &mut script);
     exit_status(std::io::stdout().write_all(&script))
 }
 
-fn exit_status(result: std::io::Result<()>) -> ExitCode {
+fn exit_status(result: std::io::Result<()>) -> u8 {
     match result {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             eprintln!("duet: {error}");
-            ExitCode::FAILURE
+            1
         }
     }
 }

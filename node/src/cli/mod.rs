@@ -25,8 +25,6 @@ mod text_file;
 mod topic;
 mod transfer;
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 
 use self::connection::ConnectionArgs;
@@ -92,7 +90,7 @@ impl Command {
 
 /// Runs a command. Errors go to stderr. The exit code is 0 on success, 1 if the server or a
 /// statement failed, and 2 if the command line is invalid.
-pub async fn run(command: Command) -> ExitCode {
+pub async fn run(command: Command) -> u8 {
     let connection = command
         .connection()
         .filter(|given| given.lack_credentials());
@@ -113,16 +111,16 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Restore(args) => backup::restore::run(*args).await,
     };
     match result {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         // The program that reads our output has ended. `head` does that after its last line.
-        Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,
+        Err(error) if error.is_closed_pipe() => 0,
         Err(error) => {
             let error = match password_file {
                 Some(file) => local::explain(error, file),
                 None => error,
             };
             terminal::report(format_args!("duet: {error}"));
-            ExitCode::from(error.exit_code())
+            error.exit_code()
         }
     }
 }

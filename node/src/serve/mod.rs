@@ -12,7 +12,6 @@ mod stop;
 
 use std::io;
 use std::net::SocketAddr;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -51,24 +50,18 @@ use crate::tls::reload::Listeners;
 use crate::tls::{self, Acceptor};
 use crate::wake_ups::HttpWakeSender;
 
-/// Runs a node until it receives a signal or fails.
-pub fn run(config: Config) -> ExitCode {
+/// Runs a node until it receives a signal or fails. Returns the exit code.
+pub fn run(config: Config) -> u8 {
     accept::raise_file_limit();
     match start_runtimes(config) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             // The log may go to another program, so stderr gets the error as readable text too.
             tracing::error!("{error}");
             eprintln!("duet: {error}");
-            end_at_once()
+            1
         }
     }
-}
-
-/// Exits without running destructors. Threads of a failed database may still be running; an orderly
-/// exit would free memory that they use and end in a crash.
-fn end_at_once() -> ! {
-    signal_hook::low_level::exit(1)
 }
 
 fn start_runtimes(config: Config) -> Result<(), ServeError> {

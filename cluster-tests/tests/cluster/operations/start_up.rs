@@ -180,6 +180,25 @@ async fn a_data_directory_that_is_in_use_or_of_another_node() {
     .await;
 }
 
+/// The destructors of libraries would crash a thread that is still in RocksDB.
+#[tokio::test]
+async fn no_exit_runs_the_destructors_of_libraries() {
+    // Makes the dynamic loader report its calls of constructors and destructors.
+    const TRACE: (&str, &str) = ("LD_DEBUG", "libs");
+    let mut cluster = Cluster::start_with(1, &[TRACE]).await;
+    assert!(cluster.nodes_mut()[0].terminate().await.success());
+    let served = std::fs::read(cluster.nodes()[0].log()).unwrap();
+    let data_dir = cluster.nodes()[0].data_dir().display().to_string();
+    let recover = ["cluster", "recover", "--data-dir", &data_dir, "--yes"];
+    let recovered = cluster.duet_with(&recover, &[TRACE]).await;
+    assert!(recovered.status.success() && !recovered.stdout.is_empty());
+    for output in [served, recovered.stderr] {
+        let text = String::from_utf8_lossy(&output);
+        assert!(text.contains("calling init"), "{text}");
+        assert!(!text.contains("calling fini"), "{text}");
+    }
+}
+
 #[tokio::test]
 async fn a_second_cluster_is_refused() {
     let cluster = Cluster::start(1).await;

@@ -1,9 +1,10 @@
 //! The first start of a node, with an empty data directory: it bootstraps a cluster or joins one.
+//! Later starts only warn of a `--join` that has no effect.
 
 use std::time::Duration;
 
 use raft::join::{Hello, JoinError, JoinOptions, Joined, hello_from, join};
-use raft::{Invitation, Member, RpcService, Secret};
+use raft::{Invitation, Member, Raft, RpcService, Secret};
 use rand::RngExt;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -80,6 +81,41 @@ pub async fn identity(
     };
     dir.set_identity(&identity)?;
     Ok(identity)
+}
+
+/// Warns if `--join` names a cluster that this node does not belong to. The node keeps running,
+/// because the flag may be outdated while the data is right.
+pub fn warn_of_ignored_join(config: &Config, raft: &Raft, runtime: &Handle) {
+    let (begin, secret) = (config.begin.clone(), config.secret());
+    tokio::spawn(check_join(raft.clone(), begin, secret, runtime.clone()));
+}
+
+async fn check_join(raft: Raft, begin: Begin, secret: Secret, runtime: Handle) {
+    const ADVICE: &str = "to join another cluster, start the node with an empty --data-dir";
+    if raft.recovered().await.is_err() {
+        return;
+    }
+    let own = raft.cluster_id();
+    let is_alone = raft.member_addresses().into_keys().eq([raft.node_id()]);
+    // The first node of a cluster has `--bootstrap` too, and is alone until the others join.
+    if is_alone && matches!(begin, Begin::Join(_)) {
+        tracing::warn!(
+            cluster = own,
+            "--join is ignored, because this node is the only member of its own cluster; {ADVICE}"
+        );
+        return;
+    }
+    for address in begin.nodes() {
+        let heard = raft::join::hello(address, &secret, runtime.clone()).await;
+        if let Some((other, _)) = heard.ok().and_then(|hello| hello.belongs_to)
+            && other != own
+        {
+            tracing::warn!(
+                cluster = own,
+                "--join is ignored, because {address} belongs to the cluster {other}; {ADVICE}"
+            );
+        }
+    }
 }
 
 /// Asks the members until one accepts this node, one refuses it for good, or [`WAIT_MAX`] is over.

@@ -173,10 +173,10 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let next = NextCommand::new(&config, url);
     let ready = become_ready(&config, &dir, &front, &consensus, &readiness, next);
 
-    let seeds = config.begin.nodes().to_vec();
+    begin::warn_of_ignored_join(&config, &raft, handle);
     let ended = tokio::select! {
         error = ready => Err(error),
-        removed = stay_member(&raft, &seeds) => removed,
+        removed = stay_member(&raft, config.begin.nodes()) => removed,
         signal = stop::signalled() => signal.map_err(|e| signals(&e)),
         fatal = raft.fatal() => Err(ServeError::new(fatal::ended(&fatal, raft.node_id()))),
         Some(fatal) = failures.recv() => {

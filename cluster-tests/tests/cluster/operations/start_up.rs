@@ -207,13 +207,31 @@ async fn a_second_cluster_is_refused() {
         "DUET_CLUSTER_SECRET".to_owned(),
         "between us nodes".to_owned(),
     )];
-    let other = Node::new(cluster.directory(), "other", secret);
+    let mut other = Node::new(cluster.directory(), "other", secret);
     let mut command = other.command();
     fails(
         command.args(["--bootstrap", "--join", &member]),
         &["cluster"],
     )
     .await;
+
+    // A node that has run alone keeps its own cluster, and says so.
+    other.spawn(&["--bootstrap".into()]);
+    other.ready().await;
+    for (bootstrap, reason) in [
+        ("false", "this node is the only member".to_owned()),
+        ("true", format!("{member} belongs to the cluster")),
+    ] {
+        other.kill9();
+        other.set("DUET_BOOTSTRAP", bootstrap);
+        other.spawn(&["--join".into(), member.clone()]);
+        let warning = format!("--join is ignored, because {reason}");
+        wait::until(&warning, FAIL_MAX, async || {
+            let log = std::fs::read_to_string(other.log()).ok()?;
+            log.contains(&warning).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

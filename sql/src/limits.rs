@@ -99,6 +99,9 @@ pub const EXPIRED_ROWS_AT_ONCE_MAX: usize = 1_000;
 /// Maximum size of the expired rows that one log entry removes. Each entry removes at least one
 /// row. Beyond: further entries remove the others.
 pub const EXPIRED_ROWS_AT_ONCE_MAX_BYTES: usize = 4 * MIB;
+/// Size of an owner's rows in a table with a TTL up to which TRUNCATE and DROP USER delete their
+/// times themselves. Beyond: the leader deletes them afterwards.
+pub const ROWS_WITH_TIMES_MAX_BYTES: usize = 256 * KIB;
 /// Longest label of an enum type, as in PostgreSQL. Beyond: 400 `INVALID_INPUT`.
 pub const ENUM_LABEL_MAX_BYTES: usize = 63;
 /// Longest query of a view. Beyond: 400 `INVALID_INPUT`.

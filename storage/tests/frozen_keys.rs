@@ -103,6 +103,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (rows::index_entry(2, 3, true, Some("ann"), [&Value::BigInt(1)], b"pk"), "000116000000020000000301616e6e0001068000000000000001"),
         (rows::index_entry(2, 3, true, None, [&Value::Null], b"pk"), "00011600000002000000030001706b"),
         (rows::row_time(2, 0x0102, b"pk"), "000117000000028000000000000102706b"),
+        (rows::left_times_mark(2), "000117000000020000000000000000"),
         (topics::message(4, 5, 6), "00011e00000004000000050000000000000006"),
         (topics::tail(4, 5), "00011f0000000400000005"),
         (topics::group(4, "g"), "00012800000004670001"),

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use sql::{ExpirySearch, Found, NextExpiry};
+use sql::{ExpirySearch, Found, LeftTimes, NextExpiry};
 use types::ids::{TableId, Term};
 use types::outcome::Outcome;
 use types::schema::Table;
@@ -34,6 +34,8 @@ struct Places {
     restarted: Option<Instant>,
     /// [`ExpirySearch::reached`] of each table.
     reached: BTreeMap<TableId, Vec<u8>>,
+    /// The searches for times without a row. Their positions are valid in every term.
+    left: BTreeMap<TableId, LeftTimes>,
 }
 
 impl Places {
@@ -85,7 +87,14 @@ impl JobService {
         };
         let mut next = INTERVAL;
         for table in tables.iter().filter(has_ttl) {
-            match self.expire_some(table.record.id, places).await {
+            let mut due = self.expire_some(table.record.id, places).await;
+            if due.is_ok() && table.record.kind.has_owner() {
+                match self.remove_left_times(table.record.id, places).await {
+                    Ok(false) => {}
+                    stepped => due = stepped.map(|_| Duration::ZERO),
+                }
+            }
+            match due {
                 Ok(due) => next = next.min(due),
                 Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
                 Err(failure) => {
@@ -95,6 +104,36 @@ impl JobService {
             }
         }
         Ok(next)
+    }
+
+    /// Removes some times whose rows TRUNCATE or DROP USER has deleted. Returns false if the table
+    /// has none.
+    async fn remove_left_times(
+        &self,
+        id: TableId,
+        places: &mut Places,
+    ) -> Result<bool, CallFailure> {
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        let (view, term) = self.consensus.planning_view(deadline).await?;
+        let from = places.left.get(&id).cloned().unwrap_or_default();
+        let catalog = self.catalog.clone();
+        let planned = self.planned(move |_| match catalog.table_by_id(&*view.state, id)? {
+            Some(table) => from.step(&*view.state, &table.record),
+            None => Ok(None),
+        });
+        let Some((plan, next)) = planned.await? else {
+            places.left.remove(&id);
+            return Ok(false);
+        };
+        if plan.writes {
+            let envelope = plan.into_envelope(term);
+            let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
+            if !matches!(outcome, Outcome::Applied(_)) {
+                return Ok(true);
+            }
+        }
+        places.left.insert(id, next);
+        Ok(true)
     }
 
     /// Removes some expired rows of a table. Returns the time until more rows expire.

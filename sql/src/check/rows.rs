@@ -190,7 +190,7 @@ pub(super) fn row_time(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         "the rows of {name} do not expire"
     );
     let (time, row) = keys::split_row_time(key).map_err(|error| violation(error.to_string()))?;
-    // DROP USER and TRUNCATE leave the times of an owner's rows, until these would have expired.
+    // The times of an owner's rows can outlive them, and the mark for the leader has no row.
     if !table.kind.has_owner() {
         let row = state
             .read

@@ -15,6 +15,7 @@ pub(super) mod every_user;
 pub(super) mod expiry;
 mod index_steps;
 pub(super) mod job_steps;
+pub(super) mod left_times;
 mod purge;
 pub(super) mod repairs;
 pub(super) mod rewrite;

@@ -63,6 +63,7 @@ pub use self::jobs::attach_request;
 pub use self::jobs::every_user::{every_user_params, skip_owner};
 pub use self::jobs::expiry::{ExpirySearch, NextExpiry};
 pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput, job_answer};
+pub use self::jobs::left_times::LeftTimes;
 pub use self::messages::cron::Firing;
 pub use self::messages::due_messages::{DueMessages, DueSearch};
 pub use self::messages::shown_jobs::ShownJobs;

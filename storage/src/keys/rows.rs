@@ -182,6 +182,12 @@ pub fn row_time(table: TableId, written_at: WallTimeUs, row: &[u8]) -> Vec<u8> {
     key
 }
 
+/// The key that exists while a table may have times without a row. It has the form of the table's
+/// first [`row_time`], so earlier releases remove it like the time of a deleted row.
+pub fn left_times_mark(table: TableId) -> Vec<u8> {
+    row_time(table, WallTimeUs::MIN, &[])
+}
+
 /// The prefix of all [`row_time`] keys of a table. These keys are sorted by time.
 pub fn row_time_prefix(table: TableId) -> Vec<u8> {
     let mut key = Kind::RowTime.prefix();

@@ -17,6 +17,7 @@ use types::schema::{RowOp, Table};
 
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, within_plan};
+use crate::plan::jobs::left_times;
 use crate::plan::messages::dropped_sources::cancel_messages;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
@@ -56,6 +57,7 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
         } else if has_rows || (context.in_transaction && !is_one_by_one) {
             draft.expect_unchanged(&table);
             remove_ranges(context, draft, &table.record, owner)?;
+            left_times::remove(context.snapshot(), draft, &table.record, owner)?;
         } else {
             // Do not delete empty ranges. Most users have rows in few tables, and every deleted
             // range slows down later reads.

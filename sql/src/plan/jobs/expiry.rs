@@ -2,9 +2,8 @@
 //!
 //! Readers do not see expired rows ([`sql_query::RowReader`]), so their removal only frees space.
 //! It sends no messages. The write time of each row is also stored under a key of its own. These
-//! keys sort by time, so a search reads only the oldest ones. DROP USER and TRUNCATE delete the
-//! rows of a user, but not their times. The time of a deleted row is removed when the row would
-//! have expired.
+//! keys sort by time, so a search reads only the oldest ones. A time without a row is removed when
+//! it is due, unless `left_times.rs` has removed it earlier.
 //!
 //! RocksDB keeps the tombstones of removed times until compaction, and a search reads all of them.
 //! Each search therefore begins where the one before it ended.
@@ -19,13 +18,14 @@ use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_query::{RowAccess, StoredRow, SystemReason, corrupt};
 use storage::keys::rows as keys;
-use storage::{Direction, KeyRange, Snapshot};
+use storage::{Direction, Snapshot};
 use types::ErrorCode;
 use types::ids::WallTimeUs;
 use types::limits::TRANSACTION_MAX_MS;
 use types::row;
 use types::schema::Table;
 
+use super::left_times::all_times;
 use crate::limits::{EXPIRED_ROWS_AT_ONCE_MAX, EXPIRED_ROWS_AT_ONCE_MAX_BYTES};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan};
@@ -96,7 +96,7 @@ impl Planner {
             });
         };
         let id = table.record.storage_id();
-        let mut times = KeyRange::prefix(&keys::row_time_prefix(id));
+        let mut times = all_times(id);
         // Ignore `from` if a statement has copied all rows since the last search. The times of the
         // copies have other keys.
         if times.contains(from) {

@@ -7,7 +7,8 @@ use storage::{Direction, Engine, KeyRange, Read, Scan, Snapshot};
 use types::ErrorCode;
 
 use super::fixture::{Database, NOW, assert_error};
-use crate::plan::NextExpiry;
+use crate::limits::{EXPIRED_ROWS_AT_ONCE_MAX, ROWS_WITH_TIMES_MAX_BYTES};
+use crate::plan::{LeftTimes, NextExpiry};
 
 /// Returns a database in which the rows of `t` expire after 60 seconds, and send messages.
 fn cache() -> Database {
@@ -236,25 +237,87 @@ fn definitions_apply_only_to_rows_that_have_not_expired() {
     assert_eq!(stored(&database), 0);
 }
 
-#[test]
-fn times_without_rows_are_removed_when_they_are_due() {
+/// Returns a database in which `ann` and `bob` each have a row that expires after 60 seconds.
+fn owned() -> Database {
     let database = Database::new();
     database.set_time(0);
     for text in [
         "CREATE NAMESPACE demo",
-        "CREATE USER TABLE t (id INT PRIMARY KEY) WITH (TTL_SECONDS = 60)",
+        "CREATE USER TABLE t (id INT PRIMARY KEY, note TEXT) WITH (TTL_SECONDS = 60)",
+        "CREATE USER ann WITH PASSWORD 'long enough'",
     ] {
         database.ok("root", text);
     }
     for user in ["ann", "bob"] {
-        database.ok(user, "INSERT INTO t VALUES (1)");
+        database.ok(user, "INSERT INTO t VALUES (0, NULL)");
     }
+    database
+}
+
+/// Deletes the rows of `ann` when they are too large for the statement to delete their times.
+fn truncate_large(database: &Database) {
+    let note = "x".repeat(ROWS_WITH_TIMES_MAX_BYTES);
+    database.ok("ann", &format!("INSERT INTO t VALUES (1, '{note}')"));
     database.ok("ann", "TRUNCATE t");
+}
+
+/// Takes a step of the search for times without a row. Returns `None` if there is no work.
+fn remove_left_times(database: &Database, from: &LeftTimes) -> Option<LeftTimes> {
+    let state: Arc<dyn Snapshot> = database.storage.snapshot();
+    let catalog = database.planner.engine().catalog();
+    let table = catalog.table_by_id(&*state, 1).unwrap().unwrap();
+    let (plan, next) = from.step(&*state, &table.record).unwrap()?;
+    if plan.writes {
+        database.apply(&plan.expectations, &plan.commands).unwrap();
+    }
+    Some(next)
+}
+
+#[test]
+fn the_times_of_an_owner_go_with_the_rows() {
+    for (user, text) in [("ann", "TRUNCATE t"), ("root", "DROP USER ann")] {
+        let database = owned();
+        let early = database.plan(user, text).unwrap();
+        database.ok("ann", "INSERT INTO t VALUES (1, NULL)");
+        let applied = database.apply(&early.expectations, &early.commands);
+        assert!(applied.is_err(), "{text}");
+        database.ok(user, text);
+        assert_eq!(stored(&database), 2, "{text}");
+    }
+}
+
+#[test]
+fn the_leader_removes_the_times_that_a_statement_leaves() {
+    let database = owned();
     database.set_time(10);
-    database.ok("ann", "INSERT INTO t VALUES (1)");
-    assert_eq!(database.under(&keys::row_time_prefix(1)).len(), 3);
+    let rows = (1..=EXPIRED_ROWS_AT_ONCE_MAX).map(|id| format!("({id}, NULL)"));
+    let rows = rows.collect::<Vec<_>>().join(", ");
+    database.ok("bob", &format!("INSERT INTO t VALUES {rows}"));
+    truncate_large(&database);
+    // The search for expired rows leaves the mark alone.
+    assert_eq!(remove_expired(&database, 10), Some(60));
+    let mut position = remove_left_times(&database, &LeftTimes::default());
+    // This leaves a time that the search has already passed.
+    database.set_time(5);
+    truncate_large(&database);
+    database.set_time(20);
+    database.ok("ann", "INSERT INTO t VALUES (1, NULL)");
+    while let Some(from) = position {
+        position = remove_left_times(&database, &from);
+    }
+    assert_eq!(stored(&database), 2 * (EXPIRED_ROWS_AT_ONCE_MAX + 2));
+}
+
+#[test]
+fn times_without_rows_are_removed_when_they_are_due() {
+    let database = owned();
+    truncate_large(&database);
+    database.set_time(10);
+    database.ok("ann", "INSERT INTO t VALUES (1, NULL)");
+    assert_eq!(database.under(&keys::row_time_prefix(1)).len(), 5);
     assert_eq!(remove_expired(&database, 61), Some(70));
-    assert_eq!(stored(&database), 2);
+    // The row, its time, and the mark.
+    assert_eq!(stored(&database), 3);
     assert_eq!(database.texts("ann", "SELECT id FROM t"), ["1"]);
 }
 

@@ -91,6 +91,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
             }
         } else if let Some(owner) = owner {
             owned::remove_ranges(context, &mut draft, table, owner)?;
+            jobs::left_times::remove(context.snapshot(), &mut draft, table, owner)?;
             if is_exposed {
                 expect_same_rows(&mut draft)?;
             }

@@ -205,7 +205,8 @@ pub const BUCKET_STEP_BYTES: u64 = 64 * MIB as u64;
 pub const BUCKET_WALK_FILES: usize = 500;
 /// Interval at which the leader looks for files to move or to delete, also after a failure.
 pub const BUCKET_LOOK_INTERVAL_MS: u64 = 1_000;
-/// Longest pause after a step whose writes or deletes were refused. Each request can cost money.
+/// Longest pause after a step whose writes or deletes were refused, since each request can cost
+/// money. Also the longest pause after a search that has found only garbage which must wait.
 pub const BUCKET_PAUSE_MAX_MS: u64 = 30_000;
 /// Time for which a backup repeats the read of a chunk from a bucket. Beyond: the backup fails.
 pub const BUCKET_BACKUP_RETRY_MS: u64 = 15_000;

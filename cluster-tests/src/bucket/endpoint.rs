@@ -23,8 +23,10 @@ pub enum Operation {
     List,
     /// Stores an object.
     Put,
-    /// Deletes one or more objects.
+    /// Deletes an object.
     Delete,
+    /// Deletes a list of objects, which not every store supports.
+    DeleteMany,
 }
 
 /// A failure of the bucket.
@@ -214,7 +216,7 @@ fn describe(method: &str, target: &str, body: &[u8]) -> Request {
             let xml = String::from_utf8_lossy(body);
             let keys = xml.split("<Key>").skip(1);
             let keys = keys.filter_map(|rest| Some(rest.split_once('<')?.0.to_owned()));
-            (Operation::Delete, keys.collect())
+            (Operation::DeleteMany, keys.collect())
         }
         _ if target.contains("list-type") => (Operation::List, Vec::new()),
         _ => (Operation::Get, key),

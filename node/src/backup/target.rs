@@ -389,6 +389,8 @@ pub fn bucket(
     let mut builder = AmazonS3Builder::from_env()
         .with_url(url.as_str())
         .with_config(option(ClientConfigKey::Timeout), timeout)
+        // Some S3-compatible stores have no `DeleteObjects`.
+        .with_disable_bulk_delete(true)
         .with_retry(retries);
     let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
         .iter()

@@ -32,6 +32,9 @@ async fn a_purge_reaches_the_bucket_after_an_outage_and_a_crash() {
     it.until_metric(UNDELETED, 0.0).await;
     it.assert_served(0..2).await;
     sound::assert_sound(&it.cluster).await;
+    for request in it.bucket.endpoint.take_requests() {
+        assert_ne!(request.operation, Operation::DeleteMany);
+    }
 }
 
 /// Waits until a request is delayed, and then pauses the leader and returns it.

@@ -33,6 +33,12 @@ pub struct Hold {
     _objects: Arc<LogIndex>,
 }
 
+/// Returns the pause after a round that has read garbage in vain for this long. New garbage waits
+/// for the end of the pause.
+pub(super) fn pause_after(in_vain: Duration) -> Duration {
+    (in_vain * FILE_REPAIR_PAUSE_FACTOR).min(Duration::from_millis(BUCKET_PAUSE_MAX_MS))
+}
+
 impl FileService {
     /// Keeps the files that are removed from now on readable, until the guard is dropped.
     pub fn hold(&self) -> Hold {
@@ -70,7 +76,7 @@ impl FileService {
         Unheld { removed, moved }
     }
 
-    /// Tries once to delete all garbage. Then pauses for longer than it has read garbage in vain.
+    /// Tries once to delete all garbage. Then pauses, see [`pause_after`].
     pub(super) async fn delete_garbage(&self, term: Term) -> Result<(), CallFailure> {
         let first = self.read_in(term, |state| {
             under(state, &Kind::FileGarbage.prefix()).next().transpose()
@@ -114,7 +120,7 @@ impl FileService {
             places.retain(|_, objects| objects.is_none());
             next = page.next;
         }
-        tokio::time::sleep(held * FILE_REPAIR_PAUSE_FACTOR).await;
+        tokio::time::sleep(pause_after(held)).await;
         Ok(())
     }
 

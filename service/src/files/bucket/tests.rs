@@ -1,5 +1,7 @@
 //! Tests the leader's steps beside other writes, with the real planner and apply.
 
+use std::time::Duration;
+
 use sql::StepInput;
 use storage::file_copies::{self as copies, FileCopy};
 use storage::keys::{Kind, meta};
@@ -7,6 +9,7 @@ use storage::{Batch, Read};
 use types::command::Envelope;
 use types::file::FileId;
 
+use super::cleaner::pause_after;
 use super::steps::{self, Motion, Move, Page, Unheld};
 use super::{object, place_in};
 use crate::check::tests::rich::Database;
@@ -283,4 +286,10 @@ fn each_set_is_probed() {
         let plan = database.plan_as_ann(types::schema::Role::Dba, text);
         assert_eq!(place_in(&plan.commands).map(|of| of.url).as_deref(), url);
     }
+}
+
+#[test]
+fn garbage_that_must_wait_delays_other_deletions_only_briefly() {
+    assert!(pause_after(Duration::from_millis(10)) > Duration::from_millis(10));
+    assert!(pause_after(Duration::from_secs(600)) < Duration::from_secs(60));
 }

@@ -93,7 +93,7 @@ pub use handle::{Raft, StateView};
 pub use leadership::Leadership;
 pub use observe::{Observed, StorageObserved};
 pub use options::{Options, Retention, Secret, Timing};
-pub use report::{ConnectionError, Report, one_line};
+pub use report::{ConnectionError, Names, Report, one_line};
 pub use server::{Invitation, RpcService};
 pub use snapshot::SnapshotProgress;
 pub use state_machine::{KeyWatch, RequestId};

@@ -123,6 +123,8 @@ pub const LOG_STALL_MAX_MS: u64 = 1_500;
 /// Length of the error of a connection or a certificate in the cluster's status. Beyond: the text
 /// is cut.
 pub const STATUS_ERROR_MAX_CHARS: usize = 500;
+/// Names of files or objects in one list of a member's status. Beyond: they are only counted.
+pub const STATUS_NAMES_MAX: usize = 10;
 /// Maximum number of expired idempotency keys that one Envelope removes.
 pub const IDEMPOTENCY_SWEEP_MAX: usize = 4;
 /// Maximum number of the objects and commands that the description of a write names. Beyond: it

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::limits::STATUS_ERROR_MAX_CHARS;
+use crate::limits::{STATUS_ERROR_MAX_CHARS, STATUS_NAMES_MAX};
 
 /// The state of a node's files and scheduled backups.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -28,6 +28,36 @@ pub struct Report {
     /// Size of the node's cache of files.
     #[prost(uint64, tag = "7")]
     pub file_cache_bytes: u64,
+    /// The objects in the cluster's directory of a bucket that no record names. Only the leader
+    /// looks for them.
+    #[prost(message, optional, tag = "8")]
+    pub unknown_objects: Option<Names>,
+}
+
+/// The beginning of a list of names.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Names {
+    /// The length of the whole list.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// Its first names.
+    #[prost(string, repeated, tag = "2")]
+    pub first: Vec<String>,
+}
+
+impl Names {
+    /// Adds a name to the end of the list.
+    pub fn add(&mut self, name: &str) {
+        self.count += 1;
+        if self.first.len() < STATUS_NAMES_MAX {
+            self.first.push(one_line(name));
+        }
+    }
+
+    /// Returns the list, unless it is empty.
+    pub fn if_any(self) -> Option<Names> {
+        (self.count > 0).then_some(self)
+    }
 }
 
 /// The reason why a node has not responded to another one.

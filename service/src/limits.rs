@@ -208,6 +208,9 @@ pub const BUCKET_LOOK_INTERVAL_MS: u64 = 1_000;
 /// Longest pause after a step whose writes or deletes were refused, since each request can cost
 /// money. Also the longest pause after a search that has found only garbage which must wait.
 pub const BUCKET_PAUSE_MAX_MS: u64 = 30_000;
+/// Time after which the leader deletes objects a second time, and forgets their names. Beyond: an
+/// object that a late write creates is only reported.
+pub const BUCKET_DELETE_AGAIN_MS: u64 = 86_400_000;
 /// Time for which a backup repeats the read of a chunk from a bucket. Beyond: the backup fails.
 pub const BUCKET_BACKUP_RETRY_MS: u64 = 15_000;
 /// Interval at which each node checks that it reaches the bucket.

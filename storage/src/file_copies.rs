@@ -5,10 +5,11 @@
 //! 1. [`Kind::FileMove`]: the leader may write its objects.
 //! 2. [`Kind::FileCopy`]: the objects are complete, so nodes need not keep the chunks.
 //! 3. [`Kind::FileGarbage`]: the leader may delete the objects. This can also follow a move.
+//! 4. [`Deleted`]: the leader deletes the objects again, because a late write can bring one back.
 
 use types::file::{FileId, FileRecord};
 use types::files_to::{FilesTo, HOME, PlaceNumber};
-use types::ids::{LogIndex, Version};
+use types::ids::{LogIndex, Version, WallTimeUs};
 
 use crate::check::{Fields, each, under, versioned, violation};
 use crate::keys::{Kind, catalog, meta};
@@ -37,6 +38,11 @@ impl FileCopy {
     /// Returns the key of its [`Kind::FileGarbage`].
     pub fn garbage_key(self) -> Vec<u8> {
         catalog::of_file(Kind::FileGarbage, self.file, &self.to_bytes())
+    }
+
+    /// Returns the key of its [`Deleted`].
+    pub fn deleted_key(self) -> Vec<u8> {
+        catalog::deleted_copy(&self.garbage_key())
     }
 
     /// Decodes a record of [`Kind::FileMove`].
@@ -85,6 +91,37 @@ impl Garbage {
     /// Returns the value of the record for a copy of this file.
     pub fn value(file: &FileRecord) -> Vec<u8> {
         (file.chunk_names().count() as u32).to_be_bytes().to_vec()
+    }
+}
+
+/// A copy whose objects were deleted once. Its record is a counter, which earlier releases ignore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deleted {
+    /// The objects, and the version of this record.
+    pub garbage: Garbage,
+    /// The time of the deletion, rounded down to a minute.
+    pub at: WallTimeUs,
+}
+
+impl Deleted {
+    const MINUTE_US: i64 = 60_000_000;
+
+    /// Decodes a record with the key [`FileCopy::deleted_key`].
+    pub fn of(key: &[u8], stored: &[u8]) -> Result<Deleted> {
+        let key = key
+            .get(catalog::deleted_copy(&[]).len()..)
+            .unwrap_or_default();
+        let (garbage, minute) = stored.split_at(stored.len().saturating_sub(size_of::<u32>()));
+        Ok(Deleted {
+            garbage: Garbage::of(key, garbage)?,
+            at: i64::from(u32::from_be_bytes(fixed(minute)?)) * Deleted::MINUTE_US,
+        })
+    }
+
+    /// Returns the value of the record for this number of objects and the time of their deletion.
+    pub fn value(chunks: u32, at: WallTimeUs) -> Vec<u8> {
+        let minute = u32::try_from(at / Deleted::MINUTE_US).unwrap_or_default();
+        [chunks.to_be_bytes(), minute.to_be_bytes()].concat()
     }
 }
 
@@ -186,6 +223,7 @@ pub fn follow(batch: &mut Batch, version: Version, key: &[u8], is_removed: bool)
 pub fn clear(batch: &mut Batch) {
     batch.delete(meta::files_to());
     batch.delete(meta::walked_files());
+    batch.delete_range(KeyRange::prefix(&catalog::deleted_copy(&[])));
     for kind in [Kind::FileMove, Kind::FileCopy, Kind::FileGarbage] {
         batch.delete_range(KeyRange::prefix(&kind.prefix()));
     }
@@ -216,11 +254,20 @@ pub fn violations(read: &dyn Read) -> Result<Vec<String>> {
         ensure!(copy.is_some_and(has_place), "the place is unknown");
         Ok(())
     })?);
-    found.extend(each(read, Kind::FileGarbage, |key, stored| {
-        let copy = Garbage::of(key, stored)?.copy;
+    let unneeded = |copy: FileCopy| -> Result<()> {
         ensure!(has_place(copy), "the place is unknown");
         ensure!(!is_live(read, copy)?, "the file still needs this copy");
         Ok(())
+    };
+    found.extend(each(read, Kind::FileGarbage, |key, stored| {
+        unneeded(Garbage::of(key, stored)?.copy)
+    })?);
+    let deleted = catalog::deleted_copy(&[]);
+    found.extend(each(read, Kind::Counter, |key, stored| {
+        match key.starts_with(&deleted) {
+            true => unneeded(Deleted::of(key, stored)?.garbage.copy),
+            false => Ok(()),
+        }
     })?);
     found.extend(each(read, Kind::File, |key, _| {
         if let (Ok(file), true) = (catalog::split_file(key), *key < *walked) {

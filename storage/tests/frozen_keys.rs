@@ -158,6 +158,7 @@ fn file_keys() -> Vec<(Vec<u8>, &'static str)> {
         (catalog::file_move(FILE), "00013e00000102abababababababababababababababab"),
         (catalog::file_copy(FILE), "00013f00000102abababababababababababababababab"),
         (storage::file_copies::FileCopy { file: FILE, place: 2, attempt: 3 }.garbage_key(), "00014000000102abababababababababababababababab000000020000000000000003"),
+        (catalog::deleted_copy(b"k"), "00010264656c6574656420636f707900016b"),
         (meta::files_to(), "00010166696c65735f746f0001"),
         (meta::walked_files(), "00010177616c6b65645f66696c65730001"),
         (meta::indexed_files(), "000101696e64657865645f66696c65730001"),

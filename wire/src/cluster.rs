@@ -121,6 +121,10 @@ pub struct Member {
     /// Number of files that wait to be deleted from a bucket, if any. Only the leader has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undeleted_files: Option<u64>,
+    /// The objects in the cluster's directory of a bucket of which it has no record, if any. Only
+    /// the leader has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown_objects: Option<NameList>,
     /// Reason why the member does not respond to this node. If it does: the error of another
     /// member whose connection to it is rejected. Only for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -141,6 +145,23 @@ impl Member {
     /// Returns true if the member has responded to the node that was asked.
     pub fn responds(&self) -> bool {
         self.role != MemberRole::Unreachable
+    }
+}
+
+/// The beginning of a list of names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NameList {
+    /// The length of the whole list.
+    pub count: u64,
+    /// Its first names.
+    pub first: Vec<String>,
+}
+
+impl std::fmt::Display for NameList {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let has_more = self.count > self.first.len() as u64;
+        let more = if has_more { ", …" } else { "" };
+        write!(f, "{}{more}", self.first.join(", "))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use raft::MemberStatus;
 use types::schema::Role;
-use wire::cluster::{ClusterReport, Member, MemberRole, SnapshotTransfer};
+use wire::cluster::{ClusterReport, Member, MemberRole, NameList, SnapshotTransfer};
 
 use crate::quorum;
 
@@ -56,6 +56,7 @@ fn member(m: &MemberStatus) -> Member {
         bucket_failure: m.report.bucket_failure.clone(),
         waiting_files: Some(m.report.waiting_files).filter(|count| *count > 0),
         undeleted_files: Some(m.report.undeleted_files).filter(|count| *count > 0),
+        unknown_objects: m.report.unknown_objects.as_ref().map(name_list),
         connection_error: error.map(|error| error.message.clone()),
         connection_rejected: error.is_some_and(|error| error.rejected),
         certificate_error: m.certificate_refusal.clone(),
@@ -64,6 +65,13 @@ fn member(m: &MemberStatus) -> Member {
             total_bytes: progress.total_bytes,
             installing: progress.installing,
         }),
+    }
+}
+
+fn name_list(names: &raft::Names) -> NameList {
+    NameList {
+        count: names.count,
+        first: names.first.clone(),
     }
 }
 
@@ -85,6 +93,7 @@ fn client_member(m: &MemberStatus) -> Member {
         bucket_failure: None,
         waiting_files: None,
         undeleted_files: None,
+        unknown_objects: None,
         connection_error: None,
         certificate_error: None,
         snapshot_transfer: None,

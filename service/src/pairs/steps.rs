@@ -70,7 +70,7 @@ impl Step {
             Step::SweepFiles => crate::files::first_sweep(catalog, &state)?,
             Step::WalkFiles => bucket::steps::walk(&*state)?,
             Step::MoveFiles => bucket::tests::finish(&*state),
-            Step::DeleteObjects => bucket::tests::forget(&*state),
+            Step::DeleteObjects => bucket::tests::delete(&*state, now),
         })
     }
 }

@@ -78,6 +78,8 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
             format!("{} of {urls:?}", setting.current).into_bytes()
         }
         Meta if !is_setting(&key) => return None,
+        // The key has a log index. The checker covers it.
+        Counter if key.starts_with(&storage::keys::catalog::deleted_copy(&[])) => return None,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
         | Row | Index | UniqueIndex | RowTime | MessageLimit | Cron | CronTime | Queue

@@ -48,6 +48,12 @@ pub fn dropped_user(name: &str) -> Vec<u8> {
     counter(&format!("dropped user {name}"))
 }
 
+/// The key of a [deleted copy](crate::file_copies::Deleted) of a file, whose garbage had the key
+/// `garbage`. It is stored like [`dropped_topic`]. The empty key gives the prefix of all of them.
+pub fn deleted_copy(garbage: &[u8]) -> Vec<u8> {
+    [&counter("deleted copy")[..], garbage].concat()
+}
+
 /// The key that DROP USER writes if a table in memory exists. The name's rows in such tables are
 /// void if they are older than its version. The key has only a hash of the name.
 pub fn last_drop(name: &str) -> Vec<u8> {

@@ -55,7 +55,10 @@ async fn a_late_put_of_a_former_leader_is_deleted_and_foreign_objects_stay() {
     let first = it.fill(0..1).await.pop_first().unwrap();
     // Another cluster can have an object of the same name in its own directory.
     let (place, name) = first.strip_prefix("a/").unwrap().split_once('/').unwrap();
+    // A copy of this cluster even writes to the same directory.
+    let unknown = format!("a/{place}/f0000/{}.1.0", "0".repeat(32));
     let foreign = [
+        unknown.clone(),
         "a/notes.txt".to_owned(),
         format!("a/{}/{name}", "0".repeat(place.len())),
         format!("a/{place}0/{name}"),
@@ -81,6 +84,12 @@ async fn a_late_put_of_a_former_leader_is_deleted_and_foreign_objects_stay() {
     assert!(it.until_objects("a", 1).await.contains(&first));
     it.until_moved(0).await;
     it.assert_served(0..1).await;
+    wait::until("the doctor names the object", WAIT_MAX, async || {
+        let output = it.cluster.duet(&["cluster", "doctor"]).await;
+        let notes = String::from_utf8(output.stdout).unwrap();
+        notes.contains(&unknown).then_some(())
+    })
+    .await;
     let all = it.bucket.server.objects("").await;
     assert!(foreign.iter().all(|key| all.contains_key(key)), "{all:?}");
     sound::assert_sound(&it.cluster).await;

@@ -25,6 +25,7 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
     );
     notes.extend(diagnosed);
     notes.extend(status.members.iter().flat_map(waiting_files));
+    notes.extend(status.members.iter().filter_map(unknown_objects));
     let mut found = findings(&status, &running);
     // Without a leader no node is ready, and waiting does not help.
     if service::quorum::of_report(&status).leader_id.is_some() {
@@ -52,6 +53,16 @@ fn waiting_files(member: &Member) -> impl Iterator<Item = String> {
     ];
     let counts = counts.into_iter();
     counts.filter_map(|(count, what)| Some(format!("{} files wait to {what} the bucket", count?)))
+}
+
+/// Only the operator knows whether another cluster needs these objects.
+fn unknown_objects(member: &Member) -> Option<String> {
+    let names = member.unknown_objects.as_ref()?;
+    Some(format!(
+        "the bucket has {} unknown objects, which stay (docs/operations.md, \"Files in a \
+         bucket\"): {names}",
+        names.count
+    ))
 }
 
 /// Returns true if the status has the fields that only administrators get.

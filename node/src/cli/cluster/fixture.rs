@@ -41,6 +41,7 @@ pub fn voter(node_id: u64) -> Member {
         bucket_failure: None,
         waiting_files: None,
         undeleted_files: None,
+        unknown_objects: None,
         connection_error: None,
         connection_rejected: false,
         certificate_error: None,

@@ -1,21 +1,23 @@
 //! Deletes the objects that no file and no running backup needs. Their names are never used again,
-//! so a former leader that still deletes them does no harm.
+//! so a former leader that still deletes them does no harm. Objects whose names the log has not
+//! recorded are only reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use raft::Names;
 use storage::check::under;
 use storage::file_copies::Garbage;
-use storage::keys::Kind;
+use storage::keys::{Kind, catalog as keys};
 use types::Result;
 use types::files_to::{FilesTo, PlaceNumber};
 use types::ids::{LogIndex, NodeId, Term};
 
 use super::shared::Task;
-use super::steps::{self, Unheld};
-use super::{Objects, object, unavailable};
+use super::steps::{self, Page, Unheld};
+use super::{Objects, unavailable};
 use crate::call::CallFailure;
 use crate::files::FileService;
 use crate::files::wire::{Done, HeldResponse};
@@ -107,7 +109,8 @@ impl FileService {
             let has_tried = !deletes.is_empty();
             let deleted = futures::stream::iter(deletes).buffer_unordered(BUCKET_FILES_IN_FLIGHT);
             let deleted: Vec<Garbage> = deleted.filter_map(std::future::ready).collect().await;
-            if let Some(step) = steps::forget(&deleted) {
+            let now = self.consensus.raft().now().wall_time;
+            if let Some(step) = steps::note_deleted(&deleted, now) {
                 self.change(term, step).await?;
             } else if has_tried {
                 let pause = Duration::from_millis(BUCKET_PAUSE_MAX_MS);
@@ -126,34 +129,79 @@ impl FileService {
 
     /// Returns the garbage if all its objects are gone.
     async fn delete_copy(&self, objects: Arc<Objects>, garbage: Garbage) -> Option<Garbage> {
-        for number in 0..garbage.chunks {
-            let deleted = objects.delete(object(garbage.copy, number)).await;
-            self.noted(Task::Delete, deleted)?;
-        }
-        Some(garbage)
+        let deleted = objects.delete_copy(garbage).await;
+        self.noted(Task::Delete, deleted).map(|()| garbage)
     }
 
-    /// Lists all places, and deletes the objects that were written after their deletion, by a
-    /// former leader or by a request that had timed out.
-    pub(super) async fn delete_strays(&self, setting: &FilesTo) {
+    /// Deletes objects a second time, a day after the first, and then forgets them.
+    pub(super) async fn delete_again(&self, term: Term) -> Result<(), CallFailure> {
+        let mut next = Some(keys::deleted_copy(&[]));
+        while let Some(from) = next {
+            let now = self.consensus.raft().now().wall_time;
+            let page = self.read_in(term, move |state| steps::due_again(state, from, now));
+            let page = page.await?;
+            let places: BTreeSet<PlaceNumber> = page.items.iter().map(|of| of.copy.place).collect();
+            for place in places {
+                let deleted = self.delete_in(&page, place).await;
+                // The bucket of an earlier setting need not exist any more.
+                if place == page.setting.current && self.noted(Task::DeleteAgain, deleted).is_none()
+                {
+                    return Ok(());
+                }
+            }
+            if let Some(step) = steps::forget(&page.items) {
+                self.change(term, step).await?;
+            }
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    async fn delete_in(&self, page: &Page<Garbage>, place: PlaceNumber) -> Result<()> {
+        let objects = self.settings.buckets.checked(&page.setting, place).await?;
+        for garbage in &page.items {
+            if garbage.copy.place == place {
+                objects.delete_copy(*garbage).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists all places. Deletes the objects that were written after their deletion, by a former
+    /// leader or by a request that had timed out, and reports the unknown ones.
+    pub(super) async fn list_places(&self, setting: &FilesTo) {
+        let mut unknown = Names::default();
         for place in 1..=setting.places.len() as PlaceNumber {
-            let listed = self.delete_strays_in(setting, place).await;
+            let listed = self.list_place(setting, place, &mut unknown).await;
             // The bucket of an earlier setting need not exist any more.
             if place == setting.current {
                 self.noted(Task::List, listed);
             }
         }
+        let report = &self.settings.report;
+        report.send_modify(|report| report.unknown_objects = unknown.if_any());
     }
 
-    async fn delete_strays_in(&self, setting: &FilesTo, place: PlaceNumber) -> Result<()> {
+    async fn list_place(
+        &self,
+        setting: &FilesTo,
+        place: PlaceNumber,
+        unknown: &mut Names,
+    ) -> Result<()> {
         let objects = self.settings.buckets.checked(setting, place).await?;
         let mut listed = objects.bucket.list().chunks(BUCKET_WALK_FILES);
         while let Some(names) = listed.next().await {
-            let names: std::io::Result<_> = names.into_iter().collect();
-            let (names, view) = (names.map_err(unavailable)?, self.consensus.local_view());
-            let strays = move || steps::strays((&*view.state, view.index), place, names);
-            for name in self.blocking(strays).await? {
-                tracing::info!(name, "deleting an unused object from the bucket of files");
+            let names: std::io::Result<Vec<String>> = names.into_iter().collect();
+            let names = names.map_err(unavailable)?;
+            // An older state would lack the records of the newest objects.
+            let state = self.latest_view().await?.state;
+            let strays = move || steps::strays(&*state, place, names);
+            let strays = self.blocking(strays).await?;
+            for name in strays.unknown {
+                unknown.add(&format!("{}/{name}", objects.url));
+            }
+            for name in strays.late {
+                tracing::info!(name, "deleting a late object from the bucket of files");
                 objects.delete(name).await?;
             }
         }

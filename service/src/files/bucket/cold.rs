@@ -53,7 +53,7 @@ impl FileService {
         }
     }
 
-    async fn latest_view(&self) -> Result<View> {
+    pub(super) async fn latest_view(&self) -> Result<View> {
         let deadline = Instant::now() + BUCKET_TIMEOUT;
         self.consensus.linearizable_view(deadline).await
     }

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
-use storage::file_copies::FileCopy;
+use storage::file_copies::{FileCopy, Garbage};
 use tokio::sync::Semaphore;
 use types::file::{ChunkName, FileId};
 use types::files_to::{FilesTo, Place, PlaceNumber};
@@ -47,6 +47,8 @@ use crate::share::Turns;
 pub const BUCKET_TIMEOUT: Duration = Duration::from_millis(limits::BUCKET_REQUEST_MAX_MS);
 /// The object that each place has from its beginning.
 const SIGN: &str = "place";
+/// The start of the names of the objects with which ALTER SYSTEM checks a place.
+const PROBE_PREFIX: &str = "probe.";
 
 /// The objects under one URL.
 pub trait Bucket: Send + Sync {
@@ -166,6 +168,13 @@ impl Objects {
 
     async fn delete(&self, name: String) -> Result<()> {
         self.run(NODE, Arc::clone(&self.bucket).delete(name)).await
+    }
+
+    async fn delete_copy(&self, garbage: Garbage) -> Result<()> {
+        for number in 0..garbage.chunks {
+            self.delete(object(garbage.copy, number)).await?;
+        }
+        Ok(())
     }
 
     fn stalled(&self) -> Error {

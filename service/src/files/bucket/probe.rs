@@ -11,7 +11,7 @@ use types::files_to::{FilesTo, Place};
 use types::ids::NodeId;
 use types::{Error, ErrorCode, Feature, Result};
 
-use super::{BUCKET_TIMEOUT, Buckets, SIGN, unavailable};
+use super::{BUCKET_TIMEOUT, Buckets, PROBE_PREFIX, SIGN, unavailable};
 use crate::consensus::Consensus;
 use crate::files::NODE;
 use crate::files::wire::{ProbeRequest, ProbeResponse};
@@ -67,7 +67,7 @@ impl Buckets {
         }
         let request = &ProbeRequest {
             place: place.clone(),
-            object: format!("probe.{}", rand::random::<u64>()),
+            object: format!("{PROBE_PREFIX}{}", rand::random::<u64>()),
         };
         let written = objects.put(request.object.clone(), CONTENT.into()).await;
         written.map_err(here)?;

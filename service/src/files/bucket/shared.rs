@@ -17,6 +17,7 @@ pub(super) enum Task {
     Count,
     Move,
     Delete,
+    DeleteAgain,
     List,
 }
 

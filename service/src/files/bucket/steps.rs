@@ -1,18 +1,20 @@
 //! Plans the leader's changes of the records about buckets. These functions only read the state.
 
 use storage::check::{under, versioned, violation};
-use storage::file_copies::{self as copies, FileCopy, Garbage, WALKED};
+use storage::file_copies::{self as copies, Deleted, FileCopy, Garbage, WALKED};
 use storage::keys::{Kind, catalog as keys, meta};
 use storage::{Direction, KeyRange, Read, Result, Scan};
 use types::command::{Envelope, Expectation};
 use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
 use types::files_to::{FilesTo, HOME, PlaceNumber};
-use types::ids::{LogIndex, Version};
+use types::ids::{LogIndex, Version, WallTimeUs};
 
-use super::copy_of;
+use super::{PROBE_PREFIX, SIGN, copy_of};
 use crate::files::index::Edit;
 use crate::files::repair::{file_of, record};
-use crate::limits::{BUCKET_STEP_BYTES, BUCKET_STEP_FILES, BUCKET_WALK_FILES};
+use crate::limits::{
+    BUCKET_DELETE_AGAIN_MS, BUCKET_STEP_BYTES, BUCKET_STEP_FILES, BUCKET_WALK_FILES,
+};
 
 /// The work of one step.
 pub(super) struct Page<T> {
@@ -196,33 +198,72 @@ pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: Unheld) -> Result<
     Ok(page)
 }
 
-/// Removes the records of deleted garbage, unless it was listed again meanwhile.
-pub(super) fn forget(deleted: &[Garbage]) -> Option<Envelope> {
+/// Records that garbage was deleted at `now`, unless it was listed again meanwhile.
+pub(super) fn note_deleted(deleted: &[Garbage], now: WallTimeUs) -> Option<Envelope> {
     let mut edit = Edit::default();
-    for Garbage { copy, version, .. } in deleted {
-        let expected = Expectation::version(copy.garbage_key(), *version);
-        edit.set(copy.garbage_key(), None, expected);
+    for garbage in deleted {
+        let (key, value) = (
+            garbage.copy.garbage_key(),
+            Deleted::value(garbage.chunks, now),
+        );
+        edit.set(
+            key.clone(),
+            None,
+            Expectation::version(key, garbage.version),
+        );
+        edit.change(garbage.copy.deleted_key(), Some(value));
     }
     edit.if_changed()
 }
 
-/// Returns those objects of a place that no record names, now or later. The state is at the log
-/// index `applied`, and may be outdated.
-pub(super) fn strays(
-    (state, applied): (&dyn Read, LogIndex),
-    place: PlaceNumber,
-    names: Vec<String>,
-) -> Result<Vec<String>> {
-    // After a recovery, earlier attempts may belong to the old cluster, which could still run.
-    let founded = raft::new_cluster::foundings(state)?.pop().unwrap_or(0);
-    let mut strays = Vec::new();
+/// Returns the next deleted copies whose second deletion is due.
+pub(super) fn due_again(state: &dyn Read, from: Vec<u8>, now: WallTimeUs) -> Result<Page<Garbage>> {
+    let range = KeyRange {
+        start: from,
+        ..KeyRange::prefix(&keys::deleted_copy(&[]))
+    };
+    let (mut page, mut records) = (Page::new(state)?, state.scan(&range, Direction::Forward));
+    for pair in records.by_ref().take(BUCKET_STEP_FILES) {
+        let (key, stored) = pair?;
+        let Deleted { garbage, at } = Deleted::of(&key, &stored)?;
+        // A clock that was far ahead must not keep a record for years.
+        if now.abs_diff(at) / 1_000 >= BUCKET_DELETE_AGAIN_MS {
+            page.items.push(garbage);
+        }
+    }
+    page.next = records.next().transpose()?.map(|(key, _)| key);
+    Ok(page)
+}
+
+/// Removes the records of [`due_again`], unless they were written again meanwhile.
+pub(super) fn forget(deleted: &[Garbage]) -> Option<Envelope> {
+    let mut edit = Edit::default();
+    for Garbage { copy, version, .. } in deleted {
+        let expected = Expectation::version(copy.deleted_key(), *version);
+        edit.set(copy.deleted_key(), None, expected);
+    }
+    edit.if_changed()
+}
+
+/// The objects of a listing that neither a file nor its garbage explains.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Strays {
+    /// Those that were written after their deletion.
+    pub late: Vec<String>,
+    /// Those without a record. A copy of this cluster may need them.
+    pub unknown: Vec<String>,
+}
+
+/// Compares the names of some objects of a place with the records.
+pub(super) fn strays(state: &dyn Read, place: PlaceNumber, names: Vec<String>) -> Result<Strays> {
+    let mut strays = Strays::default();
     for name in names {
-        if let Some(copy) = copy_of(place, &name)
-            && (founded..=applied).contains(&copy.attempt)
-            && !copies::is_live(state, copy)?
-            && state.get(&copy.garbage_key())?.is_none()
-        {
-            strays.push(name);
+        match copy_of(place, &name) {
+            Some(copy) if copies::is_live(state, copy)? => {}
+            Some(copy) if state.get(&copy.garbage_key())?.is_some() => {}
+            Some(copy) if state.get(&copy.deleted_key())?.is_some() => strays.late.push(name),
+            None if name == SIGN || name.starts_with(PROBE_PREFIX) => {}
+            _ => strays.unknown.push(name),
         }
     }
     Ok(strays)

@@ -27,7 +27,7 @@ impl FileService {
         let inherited = steps::inherited(&*self.consensus.local_view().state);
         // `stored` reports an unreadable state.
         *self.shared.unread.lock() = self.consensus.stored(inherited).unwrap_or_default();
-        for task in [Check, Walk, Count, Move, Delete, List] {
+        for task in [Check, Walk, Count, Move, Delete, DeleteAgain, List] {
             tokio::spawn(self.clone().repeat(task));
         }
     }
@@ -43,8 +43,8 @@ impl FileService {
             let (sweep, has_failed) = (self.settings.sweep_interval, self.end_round(task, began));
             let check = sweep.min(Duration::from_millis(limits::BUCKET_CHECK_INTERVAL_MS));
             let pause = match (task, has_failed) {
-                (Task::Check, false) | (Task::List, true) => check,
-                (Task::List, false) => sweep,
+                (Task::Check, false) | (Task::DeleteAgain | Task::List, true) => check,
+                (Task::DeleteAgain | Task::List, false) => sweep,
                 (Task::Count, _) => LOOK_INTERVAL.max(rest),
                 _ => LOOK_INTERVAL,
             };
@@ -70,7 +70,8 @@ impl FileService {
             }
             Task::Move => self.move_files(now.term, progress).await?,
             Task::Delete => self.delete_garbage(now.term).await?,
-            Task::List => self.delete_strays(&setting).await,
+            Task::DeleteAgain => self.delete_again(now.term).await?,
+            Task::List => self.list_places(&setting).await,
         }
         Ok(())
     }
@@ -100,7 +101,12 @@ impl FileService {
         };
         let both = move || Ok((count(Kind::FileMove)?, count(Kind::FileGarbage)?));
         let (counts, report) = (self.blocking(both).await?, &self.settings.report);
-        report.send_modify(|report| (report.waiting_files, report.undeleted_files) = counts);
+        report.send_modify(|report| {
+            (report.waiting_files, report.undeleted_files) = counts;
+            if !is_leader {
+                report.unknown_objects = None;
+            }
+        });
         Ok(())
     }
 

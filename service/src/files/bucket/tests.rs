@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use sql::StepInput;
-use storage::file_copies::{self as copies, FileCopy};
-use storage::keys::{Kind, meta};
+use storage::file_copies::{self as copies, Deleted, FileCopy};
+use storage::keys::{Kind, catalog, meta};
 use storage::{Batch, Read};
 use types::command::Envelope;
 use types::file::FileId;
+use types::ids::{Version, WallTimeUs};
 
 use super::cleaner::pause_after;
-use super::steps::{self, Motion, Move, Page, Unheld};
+use super::steps::{self, Motion, Move, Page, Strays, Unheld};
 use super::{object, place_in};
 use crate::check::tests::rich::Database;
 
@@ -37,13 +38,20 @@ pub(crate) fn finish(state: &dyn Read) -> Option<Envelope> {
     steps::finish(state, &copied(state)).unwrap()
 }
 
-/// Plans the removal of the first garbage.
-pub(crate) fn forget(state: &dyn Read) -> Option<Envelope> {
+/// Plans the step after the deletion of the first garbage.
+pub(crate) fn delete(state: &dyn Read, now: WallTimeUs) -> Option<Envelope> {
     let page = steps::garbage(
         state,
         Kind::FileGarbage.prefix(),
         unheld(u64::MAX, u64::MAX),
     );
+    steps::note_deleted(&page.unwrap().items, now)
+}
+
+/// Plans the step after the second deletion, some hours from now.
+fn forget(database: &Database, hours: i64) -> Option<Envelope> {
+    let later = database.now() + hours * 3_600_000_000;
+    let page = steps::due_again(&*database.state(), catalog::deleted_copy(&[]), later);
     steps::forget(&page.unwrap().items)
 }
 
@@ -55,7 +63,8 @@ fn plan(database: &Database, step: &str) -> Option<Envelope> {
     match step {
         "walk" => steps::walk(&*database.state()).unwrap(),
         "finish" => finish(&*database.state()),
-        _ => forget(&*database.state()),
+        "delete" => delete(&*database.state(), database.now()),
+        _ => forget(database, 24),
     }
 }
 
@@ -171,7 +180,7 @@ fn a_file_that_is_removed_while_it_is_copied_is_deleted_again() {
     let mut database = after(&[A, UPLOAD]);
     let page = copied(&*database.state());
     run(&mut database, &["purge"]);
-    let early = plan(&database, "forget").unwrap();
+    let early = plan(&database, "delete").unwrap();
     database.apply(steps::finish(&*database.state(), &page).unwrap().unwrap());
     assert!(!holds(&database, &early));
     assert_eq!(garbage(&database, u64::MAX), [page.items[0].copy]);
@@ -203,7 +212,7 @@ fn nodes_release_only_complete_copies_and_notice_files_that_come_home() {
         (RESET, false, Some(0)),
         ("walk", false, Some(0)),
         ("finish", false, Some(FILE.period)),
-        ("forget", false, None),
+        ("delete", false, None),
     ] {
         let before = Motion::of(&*database.state()).unwrap();
         run(&mut database, &[line]);
@@ -236,25 +245,55 @@ fn a_member_that_is_behind_keeps_the_earlier_copy_only_while_its_file_exists() {
 }
 
 #[test]
-fn a_listing_deletes_only_this_clusters_objects_that_were_forgotten() {
+fn a_listing_deletes_only_names_that_the_log_has_recorded() {
     let mut database = after(&[A]);
-    let (outdated, index) = (database.state(), database.index);
+    let (copy, index) = (database.state(), database.index);
     run(&mut database, &[UPLOAD]);
     let name = object(copied(&*database.state()).items[0].copy, 0);
     assert_eq!(name, format!("f0001/{}.{}.0", "01".repeat(16), index + 1));
-    let strays = |state: &dyn Read, index| {
-        let names = vec![name.clone(), format!("{name}.old"), "place".to_owned()];
-        steps::strays((state, index), 1, names).unwrap()
+    let strays = |state: &dyn Read| {
+        let names = vec![name.clone(), "place".to_owned(), "probe.1.2".to_owned()];
+        steps::strays(state, 1, names).unwrap()
     };
-    assert!(strays(&*outdated, index).is_empty());
-    for line in ["finish", "purge", "forget"] {
-        assert!(strays(&*database.state(), database.index).is_empty());
+    let unknown = Strays {
+        unknown: vec![name.clone()],
+        ..Strays::default()
+    };
+    // A copy of the data directory has no record of the original's new file.
+    assert_eq!(strays(&*copy), unknown);
+    for line in ["finish", "purge", "delete"] {
+        assert_eq!(strays(&*database.state()), Strays::default());
         run(&mut database, &[line]);
     }
-    assert_eq!(strays(&*database.state(), database.index), [name.as_str()]);
-    let mut recovered = Batch::new(database.state());
-    recovered.put(meta::foundings(), 1_000_u64.to_be_bytes().to_vec());
-    assert!(strays(&recovered, 2_000).is_empty());
+    assert_eq!(strays(&*database.state()).late, [name.as_str()]);
+    run(&mut database, &["forget"]);
+    assert_eq!(strays(&*database.state()), unknown);
+}
+
+#[test]
+fn objects_are_deleted_again_a_day_after_their_last_deletion() {
+    let mut database = after(&[A, UPLOAD]);
+    let page = copied(&*database.state());
+    run(&mut database, &["purge", "delete"]);
+    assert!(forget(&database, 23).is_none());
+    let due = steps::due_again(&*database.state(), catalog::deleted_copy(&[]), 0);
+    let due = due.unwrap().items[0];
+    assert_eq!((due.copy, due.chunks), (page.items[0].copy, 1));
+    let early = forget(&database, 24).unwrap();
+    database.apply(steps::finish(&*database.state(), &page).unwrap().unwrap());
+    run(&mut database, &["delete"]);
+    assert!(!holds(&database, &early));
+}
+
+#[test]
+fn a_deleted_copy_that_its_file_needs_is_a_violation() {
+    let mut state = Batch::new(after(&[A, UPLOAD, "finish"]).state());
+    let copy = copies::complete(&state, FILE).unwrap().unwrap();
+    let version = Version::default().to_bytes();
+    let value = [&version[..], &Deleted::value(1, 0)].concat();
+    state.put(copy.deleted_key(), value);
+    let found = copies::violations(&state).unwrap();
+    assert!(found[0].ends_with("still needs this copy"), "{found:?}");
 }
 
 #[test]
@@ -269,6 +308,7 @@ fn a_recovered_cluster_checks_that_its_first_object_still_exists() {
 fn a_restored_state_knows_no_bucket() {
     let mut database = after(&[UPLOAD]);
     add_records(&mut database);
+    run(&mut database, &["delete", "finish"]);
     let mut restored = Batch::new(database.state());
     copies::clear(&mut restored);
     assert!(copies::setting(&restored).unwrap().1.places.is_empty());

@@ -67,6 +67,16 @@ impl Bucket for Store {
         })
     }
 
+    fn has(self: Arc<Self>, name: String) -> BoxFuture<'static, io::Result<bool>> {
+        Box::pin(async move {
+            match self.objects.head(&Path::from(name)).await {
+                Ok(_) => Ok(true),
+                Err(Error::NotFound { .. }) => Ok(false),
+                Err(error) => Err(failed(error)),
+            }
+        })
+    }
+
     fn delete(self: Arc<Self>, name: String) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(async move {
             match self.objects.delete(&Path::from(name.as_str())).await {
@@ -113,6 +123,8 @@ mod tests {
         let listed: Vec<String> = bucket.list().try_collect().await.unwrap();
         assert_eq!(listed, [name()]);
         for expected in [Some(bytes), None] {
+            let exists = bucket.clone().has(name()).await.unwrap();
+            assert_eq!(exists, expected.is_some());
             assert_eq!(bucket.clone().get(name()).await.unwrap(), expected);
             bucket.clone().delete(name()).await.unwrap();
         }

@@ -32,6 +32,9 @@ pub struct Report {
     /// looks for them.
     #[prost(message, optional, tag = "8")]
     pub unknown_objects: Option<Names>,
+    /// The files in use that a recovery has lost. Only the leader looks for them.
+    #[prost(message, optional, tag = "9")]
+    pub lost_files: Option<Names>,
 }
 
 /// The beginning of a list of names.

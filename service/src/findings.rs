@@ -58,6 +58,7 @@ pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
     }
     found.extend(growth(status, &quorum).filter(|_| can_write));
     found.extend(members().filter_map(|member| disk(member, can_write)));
+    found.extend(members().filter_map(lost_files));
     found.extend(members().filter_map(missing_files));
     found.extend(members().flat_map(failed_tasks));
     found.extend(silent_archiver(status));
@@ -216,6 +217,18 @@ fn disk(member: &Member, can_write: bool) -> Option<Finding> {
             todo,
         )
     })
+}
+
+fn lost_files(member: &Member) -> Option<Finding> {
+    let names = member.lost_files.as_ref()?;
+    Some(finding(
+        format!(
+            "{} files are lost, and backups leave them out: {names}",
+            names.count
+        ),
+        "restore or delete their rows, which `duet cluster check` names (docs/operations.md, \
+         \"The quorum is lost\")",
+    ))
 }
 
 fn missing_files(member: &Member) -> Option<Finding> {

@@ -125,6 +125,9 @@ pub struct Member {
     /// the leader has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unknown_objects: Option<NameList>,
+    /// The files in use that a recovery has lost, as `sub/id`, if any. Only the leader has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_files: Option<NameList>,
     /// Reason why the member does not respond to this node. If it does: the error of another
     /// member whose connection to it is rejected. Only for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]

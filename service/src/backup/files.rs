@@ -23,8 +23,8 @@ use crate::consensus::Consensus;
 use crate::files::{Chunk, FileService, chunks_of};
 use crate::limits::BUCKET_FILES_IN_FLIGHT;
 
-/// Returns the chunks of all files in the state. It reads one file's record at a time, because
-/// there can be millions.
+/// Returns the chunks of all files in the state, except lost ones. It reads one file's record at a
+/// time, because there can be millions.
 pub fn each_chunk(state: &dyn Read) -> impl Iterator<Item = storage::Result<Chunk>> {
     let files = under(state, &Kind::File.prefix());
     files.flat_map(

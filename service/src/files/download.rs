@@ -119,11 +119,16 @@ impl FileService {
                 Box::pin(self.statements.run(&user.name, call.deadline.at(), work)).await?
             }
         };
+        let record: FileRecord = self.consensus.planned(found)?;
+        if record.lost {
+            let message = format!("file {id} was lost in a recovery of the cluster");
+            return Err(Error::new(ErrorCode::NotFound, message));
+        }
         Ok(Download {
             service: self.clone(),
             user,
             id,
-            record: self.consensus.planned(found)?,
+            record,
             index: view.index,
         })
     }

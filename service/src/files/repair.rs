@@ -244,6 +244,7 @@ impl From<std::io::Error> for Unreadable {
 }
 
 /// Returns the names of the chunks of the files in the rows of some tables, each with its file.
+/// Leaves out lost files.
 pub fn chunks_of_tables(
     state: &dyn Read,
     tables: &BTreeSet<TableId>,
@@ -254,7 +255,7 @@ pub fn chunks_of_tables(
         let (key, stored) = pair?;
         let file = file_of(&key)?;
         let (_, record) = record(&key, &stored)?;
-        if record.tables().any(|table| tables.contains(&table)) {
+        if !record.lost && record.tables().any(|table| tables.contains(&table)) {
             needed.extend(record.chunk_names().map(|name| (name, file)));
         }
     }
@@ -294,14 +295,15 @@ impl Chunk {
     }
 }
 
-/// Returns the chunks of the file with this key, or none if it is not in the state.
+/// Returns the chunks that a backup has of the file with this key: none if the file is lost, or is
+/// not in the state.
 pub fn chunks_of(state: &dyn Read, key: &[u8]) -> storage::Result<Vec<Chunk>> {
     let Some(stored) = state.get(key)? else {
         return Ok(Vec::new());
     };
     let file = file_of(key)?;
     let (_, record) = record(key, &stored)?;
-    Ok(Chunk::all(file, &record).collect())
+    Ok(Chunk::all(file, &record).filter(|_| !record.lost).collect())
 }
 
 pub(super) fn file_of(key: &[u8]) -> storage::Result<FileId> {
@@ -341,8 +343,9 @@ fn compare(
                         continue;
                     }
                     Some(file) => {
-                        let own = chunks_of(state, &keys::file(file))?;
-                        (Some(file.period), own.iter().any(|of| of.name == name))
+                        let own = load(state, file)?.unwrap_or_default().1;
+                        let is_own = own.chunk_names().any(|of| of == name);
+                        (Some(file.period), is_own)
                     }
                     // The chunk is damaged. Other nodes have copies of it.
                     None => (None, false),
@@ -399,6 +402,16 @@ pub(super) fn remove_failed(
         }
     }
     Ok(())
+}
+
+/// Returns the record of a file with its version, if the state has it.
+pub(super) fn load(
+    state: &dyn Read,
+    file: FileId,
+) -> storage::Result<Option<(Version, FileRecord)>> {
+    let key = keys::file(file);
+    let stored = state.get(&key)?;
+    stored.map(|stored| record(&key, &stored)).transpose()
 }
 
 /// Decodes the record of a file, with its version.

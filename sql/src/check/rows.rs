@@ -137,6 +137,11 @@ fn file(state: &State<'_>, table: &Table, owner: Option<&str>, cell: &str) -> Re
     let file = file_record(&stored.ok_or_else(|| violation(format!("file {id} does not exist")))?)?;
     let belongs = file.owner.as_deref() == owner && file.tables().any(|id| id == table.id);
     ensure!(belongs, "file {id} belongs to other rows");
+    ensure!(
+        !file.lost,
+        "file {id} of {} is lost",
+        table.qualified_name()
+    );
     Ok(())
 }
 

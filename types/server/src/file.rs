@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::TableId;
+use crate::ids::{LogIndex, TableId};
 
 /// The name of a chunk: the SHA-256 of its bytes.
 pub type ChunkName = [u8; 32];
@@ -129,6 +129,13 @@ pub struct FileRecord {
     /// The other tables to which a row with this file was copied.
     #[prost(uint32, repeated, tag = "9")]
     pub copied_to: Vec<TableId>,
+    /// True if a recovery has lost a chunk of the file. Downloads fail, and backups leave it out.
+    #[prost(bool, tag = "10")]
+    pub lost: bool,
+    /// The log index that the record had before the file was first marked as `lost`. It shows
+    /// whether the owner was dropped after the upload.
+    #[prost(uint64, optional, tag = "11")]
+    pub original_index: Option<LogIndex>,
 }
 
 impl FileRecord {
@@ -191,7 +198,7 @@ mod tests {
             sha256: Bytes::from_static(&[1; 2]),
             chunks: Bytes::from_static(&[2; 64]),
             unused: false,
-            copied_to: Vec::new(),
+            ..FileRecord::default()
         }
     }
 
@@ -246,6 +253,12 @@ mod tests {
             64, 1,
         ];
         assert_eq!(short.encode_to_vec(), frozen);
+        let lost = FileRecord {
+            lost: true,
+            original_index: Some(7),
+            ..FileRecord::default()
+        };
+        assert_eq!(lost.encode_to_vec(), [80, 1, 88, 7]);
         assert_eq!(record().chunk_names().count(), 2);
     }
 }

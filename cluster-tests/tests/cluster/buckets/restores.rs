@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_tests::bucket::{CACHE_BYTES, Operation, Outage, set_files_to};
-use cluster_tests::{Cluster, sound, wait};
+use cluster_tests::{Cluster, chunks, sound, wait};
 
 use super::fixture::{FILE_BYTES, Fixture, RESET, SWEEP, UNDELETED, WAIT_MAX, upload_as};
-use crate::statements::files::{cell, path};
+use crate::statements::files::{cell, download, path};
 
 /// Returns the uncompressed size of the parts of all backups, in whole files.
 fn files_in(directory: &Path) -> usize {
@@ -177,4 +177,64 @@ async fn a_recovered_cluster_keeps_the_objects() {
     it.assert_served(0..4).await;
     assert!(it.until_objects("a", 4).await.is_superset(&objects));
     sound::assert_sound(&it.cluster).await;
+}
+
+#[tokio::test]
+async fn a_recovery_from_an_old_state_marks_its_lost_files_and_backups_go_on() {
+    const CACHE: usize = FILE_BYTES * 3 / 2;
+    let mut it = Fixture::start(1, CACHE).await;
+    it.root.ok(&set_files_to("a")).await;
+    let ann = it.root.create("ann", "user").await;
+    upload_as(&ann, 0..2).await;
+    it.until_objects("a", 2).await;
+    it.until_moved(CACHE).await;
+    let url = it.cluster.nodes()[0].url();
+    let path_of = async |id| path("d.t", &cell(&ann, "d.t", id).await) + "?user_id=ann";
+    // The cache has the file 0, only the bucket has the file 1, and only the disk the file 2.
+    let cached = path_of(0).await;
+    it.assert_download(&url, &cached, 0).await;
+    it.bucket.endpoint.fail(Outage::Refuses);
+    upload_as(&ann, 2..3).await;
+    let lost = [path_of(1).await, path_of(2).await];
+
+    it.cluster.kill_all();
+    let data_dir = it.cluster.nodes()[0].data_dir();
+    let behind = it.cluster.directory().join("behind");
+    let mut copy = std::process::Command::new("cp");
+    copy.arg("-R").arg(&data_dir).arg(&behind);
+    assert!(copy.status().unwrap().success());
+    for chunk in chunks::stored(&behind) {
+        std::fs::remove_file(chunk).unwrap();
+    }
+    it.cluster.restart(&[0]).await;
+    it.root.ok("DROP USER ann PURGE").await;
+    it.bucket.endpoint.repair().await;
+    it.until_objects("a", 0).await;
+    it.cluster.kill_all();
+    std::fs::remove_dir_all(&data_dir).unwrap();
+    std::fs::rename(&behind, &data_dir).unwrap();
+    recover_from_last(&mut it).await;
+
+    wait::until("the doctor names the files", WAIT_MAX, async || {
+        let found = it.until_doctor_exits(1).await;
+        found.contains("2 files are lost").then_some(())
+    })
+    .await;
+    assert_eq!(it.objects("a").await.len(), 1);
+    it.assert_download(&url, &cached, 0).await;
+    for path in &lost {
+        assert_eq!(download(&it.root, &url, path, &[]).await.status, 404);
+    }
+    let violations = sound::violations(&it.cluster).await;
+    assert_eq!(violations.len(), 2, "{violations:?}");
+    let directory = it.cluster.directory().join("backups");
+    let target = format!("file://{}", directory.display());
+    it.cluster.duet_ok(&["backup", "--to", &target]).await;
+    assert_eq!(files_in(&directory), 1);
+    let table = [
+        "restore", "--from", &target, "--table", "d.t", "--as", "d.old",
+    ];
+    it.cluster.duet_ok(&table).await;
+    it.root.ok("DROP USER ann PURGE").await;
+    it.until_doctor_exits(0).await;
 }

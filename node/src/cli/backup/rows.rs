@@ -229,17 +229,20 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Returns the file that a cell refers to, or NULL if the archive has lost it.
+    /// Returns the file that a cell refers to, or NULL if the archive or a recovery has lost it.
     fn file(&self, cell: &str) -> Result<Cell, CliError> {
         let wrong = || failed(format!("the backup has an invalid file: {cell}"));
         let mut reference = FileReference::parse(cell).ok_or_else(wrong)?;
         let id = reference.file_id().ok_or_else(wrong)?;
-        let Some(stored) = self.state.get(&catalog::file(id)).map_err(failed)? else {
+        let mut record = None;
+        if let Some(stored) = self.state.get(&catalog::file(id)).map_err(failed)? {
+            let (_, bytes) = versioned(&stored).map_err(failed)?;
+            record = Some(FileRecord::from_bytes(bytes).ok_or_else(wrong)?);
+        }
+        let Some(record) = record.filter(|record| !record.lost) else {
             eprintln!("duet: restored as NULL, because the file is lost: {cell}");
             return Ok(Cell::Param(Param::from(Json::Null)));
         };
-        let (_, record) = versioned(&stored).map_err(failed)?;
-        let record = FileRecord::from_bytes(record).ok_or_else(wrong)?;
         let is_rewritten = record.reference(id) != reference;
         if file_labels::name(&reference) != reference.name
             || file_labels::mime(&reference) != reference.mime

@@ -42,6 +42,7 @@ pub fn voter(node_id: u64) -> Member {
         waiting_files: None,
         undeleted_files: None,
         unknown_objects: None,
+        lost_files: None,
         connection_error: None,
         connection_rejected: false,
         certificate_error: None,

@@ -134,6 +134,7 @@ fn warning(identity: &Identity, remains: &Remains) -> String {
          - Writes after that index are lost. Use the node with the longest log.\n\
          - The last {open} entries may not have been committed. They now take effect, even if \
          clients were told that the outcome is unknown.\n\
+         - Files that this node lacks are lost. `duet cluster doctor` names them after the start.\n\
          - All leases end, and clients have to log in again.\n\
          - Never start the other members {} again with their old data.\n\
          - If this is the last copy, back up the data directory first.",

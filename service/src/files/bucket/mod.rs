@@ -7,10 +7,12 @@
 //! ```
 //! `tasks.rs` runs the leader's work: it moves files (`mover.rs`) and deletes objects
 //! (`cleaner.rs`). `steps.rs` plans its changes of the records in [`storage::file_copies`]. Each
-//! node reads chunks from the bucket and caches them (`cold.rs`).
+//! node reads chunks from the bucket and caches them (`cold.rs`). After a recovery, the leader
+//! looks for lost files, with or without a bucket (`lost.rs`).
 
 mod cleaner;
 mod cold;
+mod lost;
 mod mover;
 mod probe;
 mod shared;
@@ -56,6 +58,8 @@ pub trait Bucket: Send + Sync {
     fn put(self: Arc<Self>, name: String, bytes: Bytes) -> BoxFuture<'static, io::Result<()>>;
     /// Returns an object, or `None` if it does not exist.
     fn get(self: Arc<Self>, name: String) -> BoxFuture<'static, io::Result<Option<Bytes>>>;
+    /// Returns true if an object exists. Does not read it.
+    fn has(self: Arc<Self>, name: String) -> BoxFuture<'static, io::Result<bool>>;
     /// Deletes an object, if it exists.
     fn delete(self: Arc<Self>, name: String) -> BoxFuture<'static, io::Result<()>>;
     /// Returns the names of all objects.
@@ -159,6 +163,10 @@ impl Objects {
 
     async fn get(&self, user: &str, name: String) -> Result<Option<Bytes>> {
         self.run(user, Arc::clone(&self.bucket).get(name)).await
+    }
+
+    async fn has(&self, name: String) -> Result<bool> {
+        self.run(NODE, Arc::clone(&self.bucket).has(name)).await
     }
 
     async fn put(&self, name: String, bytes: Bytes) -> Result<()> {

@@ -19,6 +19,7 @@ pub(super) enum Task {
     Delete,
     DeleteAgain,
     List,
+    FindLost,
 }
 
 #[derive(Default)]

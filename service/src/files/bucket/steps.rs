@@ -1,17 +1,18 @@
 //! Plans the leader's changes of the records about buckets. These functions only read the state.
 
+use prost::Message;
 use storage::check::{under, versioned, violation};
 use storage::file_copies::{self as copies, Deleted, FileCopy, Garbage, WALKED};
 use storage::keys::{Kind, catalog as keys, meta};
 use storage::{Direction, KeyRange, Read, Result, Scan};
 use types::command::{Envelope, Expectation};
-use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
+use types::file::{FileId, FileRecord, UploadPeriod};
 use types::files_to::{FilesTo, HOME, PlaceNumber};
 use types::ids::{LogIndex, Version, WallTimeUs};
 
 use super::{PROBE_PREFIX, SIGN, copy_of};
 use crate::files::index::Edit;
-use crate::files::repair::{file_of, record};
+use crate::files::repair::{file_of, load, record};
 use crate::limits::{
     BUCKET_DELETE_AGAIN_MS, BUCKET_STEP_BYTES, BUCKET_STEP_FILES, BUCKET_WALK_FILES,
 };
@@ -135,7 +136,8 @@ pub(super) fn moves(
             let key = keys::file(copy.file);
             let missing = || violation(format!("the file {} of a move is missing", copy.file));
             let (version, record) = record(&key, &state.get(&key)?.ok_or_else(missing)?)?;
-            if copy.place != HOME && archived.is_some_and(|last| last < version.index) {
+            let waits = copy.place != HOME && archived.is_some_and(|last| last < version.index);
+            if waits || record.lost {
                 continue;
             }
             bytes += record.size;
@@ -269,21 +271,68 @@ pub(super) fn strays(state: &dyn Read, place: PlaceNumber, names: Vec<String>) -
     Ok(strays)
 }
 
-/// Returns the first chunk in a bucket, if the cluster has taken over the data of another one. That
-/// one may have moved the files elsewhere, beginning with the first.
-pub(super) fn inherited(state: &dyn Read) -> Result<Option<(FileCopy, u32, ChunkName)>> {
-    if raft::new_cluster::foundings(state)?.is_empty() {
+/// Returns true if a file needs this copy, and is not known to be lost.
+pub(super) fn is_needed(state: &dyn Read, copy: FileCopy) -> Result<bool> {
+    Ok(copies::is_live(state, copy)? && load(state, copy.file)?.is_some_and(|(_, of)| !of.lost))
+}
+
+/// Returns the step that ends the search for lost files after the last founding. Returns `None` if
+/// that search has ended, or if the cluster has not taken over the data of another one.
+pub(super) fn end_of_search(state: &dyn Read) -> Result<Option<Envelope>> {
+    let Some(founding) = raft::new_cluster::foundings(state)?.pop() else {
         return Ok(None);
+    };
+    let (key, mut edit) = (keys::counter(keys::COUNTER_SEARCHED_FILES), Edit::default());
+    let (stored, value) = (state.get(&key)?, founding.to_be_bytes().to_vec());
+    if stored.is_none_or(|stored| !stored.ends_with(&value)) {
+        edit.change(key, Some(value));
     }
-    for pair in under(state, &Kind::File.prefix()).take(BUCKET_WALK_FILES) {
+    Ok(edit.if_changed())
+}
+
+/// Returns the next files that are marked as lost, or with `all` the next files.
+pub(super) fn suspects(state: &dyn Read, from: Vec<u8>, all: bool) -> Result<Page<FileId>> {
+    let (mut page, mut files) = (Page::new(state)?, scan(state, Kind::File, from));
+    for pair in files.by_ref().take(BUCKET_WALK_FILES) {
         let (key, stored) = pair?;
-        if let Some(copy) = copies::complete(state, file_of(&key)?)?
-            && let Some(name) = record(&key, &stored)?.1.chunk_names().next()
-        {
-            return Ok(Some((copy, 0, name)));
+        if all || record(&key, &stored)?.1.lost {
+            page.items.push(file_of(&key)?);
         }
     }
-    Ok(None)
+    page.next = files.next().transpose()?.map(|(key, _)| key);
+    Ok(page)
+}
+
+/// A file that may be lost, as one state describes it.
+pub(super) struct Suspect {
+    pub record: FileRecord,
+    /// Its complete copy in a bucket.
+    pub copy: Option<FileCopy>,
+    pub setting: FilesTo,
+    /// Adds the mark `lost`, or removes it if the file has it. It has no effect once the file has
+    /// moved or was removed, which also explains missing chunks.
+    pub toggle: Envelope,
+}
+
+/// Describes a file, if it exists.
+pub(super) fn suspect(state: &dyn Read, file: FileId) -> Result<Option<Suspect>> {
+    let Some((version, record)) = load(state, file)? else {
+        return Ok(None);
+    };
+    let toggled = FileRecord {
+        lost: !record.lost,
+        original_index: record.original_index.or(Some(version.index)),
+        ..record.clone()
+    };
+    let mut edit = Edit::default();
+    edit.replace(state, keys::file(file), Some(toggled.encode_to_vec()))?;
+    edit.expect(state, keys::file_copy(file))?;
+    Ok(Some(Suspect {
+        record,
+        copy: copies::complete(state, file)?,
+        setting: copies::setting(state)?.1,
+        toggle: edit.into_envelope(),
+    }))
 }
 
 /// Returns true if a node may move the chunks of this file to its cache.

@@ -11,6 +11,7 @@ use types::Error;
 use types::files_to::{FilesTo, HOME};
 use types::ids::Term;
 
+use super::lost::Search;
 use super::mover::Progress;
 use super::shared::Task;
 use super::{object, steps};
@@ -21,29 +22,37 @@ use crate::limits;
 const LOOK_INTERVAL: Duration = Duration::from_millis(limits::BUCKET_LOOK_INTERVAL_MS);
 
 impl FileService {
-    /// Starts the tasks, which end with the node. They do nothing until `files_to` is set.
+    /// Starts the tasks, which end with the node. Most do nothing until `files_to` is set.
     pub fn start_bucket_tasks(&self) {
         use Task::*;
-        let inherited = steps::inherited(&*self.consensus.local_view().state);
-        // `stored` reports an unreadable state.
-        *self.shared.unread.lock() = self.consensus.stored(inherited).unwrap_or_default();
-        for task in [Check, Walk, Count, Move, Delete, DeleteAgain, List] {
+        for task in [
+            Check,
+            Walk,
+            Count,
+            Move,
+            Delete,
+            DeleteAgain,
+            List,
+            FindLost,
+        ] {
             tokio::spawn(self.clone().repeat(task));
         }
     }
 
     async fn repeat(self, task: Task) {
-        let mut progress = Progress::default();
+        let (mut progress, mut search) = (Progress::default(), Search::default());
         loop {
             let began = Instant::now();
-            if let Err(failure) = self.round(task, &mut progress).await {
+            if let Err(failure) = self.round(task, &mut progress, &mut search).await {
                 tracing::debug!(?task, ?failure, "work on the bucket ended early");
             }
             let rest = began.elapsed() * limits::FILE_REPAIR_PAUSE_FACTOR;
             let (sweep, has_failed) = (self.settings.sweep_interval, self.end_round(task, began));
             let check = sweep.min(Duration::from_millis(limits::BUCKET_CHECK_INTERVAL_MS));
             let pause = match (task, has_failed) {
-                (Task::Check, false) | (Task::DeleteAgain | Task::List, true) => check,
+                (Task::Check, false) | (Task::DeleteAgain | Task::List | Task::FindLost, true) => {
+                    check
+                }
                 (Task::DeleteAgain | Task::List, false) => sweep,
                 (Task::Count, _) => LOOK_INTERVAL.max(rest),
                 _ => LOOK_INTERVAL,
@@ -56,9 +65,15 @@ impl FileService {
         }
     }
 
-    async fn round(&self, task: Task, progress: &mut Progress) -> Result<(), CallFailure> {
+    async fn round(
+        &self,
+        task: Task,
+        progress: &mut Progress,
+        search: &mut Search,
+    ) -> Result<(), CallFailure> {
         let (setting, now) = (self.setting()?, self.consensus.raft().leadership());
         match task {
+            Task::FindLost => self.find_lost(search).await?,
             _ if setting.places.is_empty() => {}
             Task::Check => self.noted(task, self.check(&setting).await).unwrap_or(()),
             Task::Count => self.count(now.is_leader).await?,
@@ -83,8 +98,8 @@ impl FileService {
             buckets.checked(setting, setting.current).await?;
         }
         if let Some((copy, number, name)) = unread {
-            let is_live = file_copies::is_live(&*self.consensus.local_view().state, copy);
-            if self.consensus.stored(is_live)? {
+            let is_needed = steps::is_needed(&*self.consensus.local_view().state, copy);
+            if self.consensus.stored(is_needed)? {
                 let objects = buckets.of(setting, copy.place)?;
                 objects.chunk(NODE, object(copy, number), name).await?;
             }

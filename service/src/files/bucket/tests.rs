@@ -297,11 +297,50 @@ fn a_deleted_copy_that_its_file_needs_is_a_violation() {
 }
 
 #[test]
-fn a_recovered_cluster_checks_that_its_first_object_still_exists() {
-    let mut state = Batch::new(after(&[A, UPLOAD, "finish"]).state());
-    assert!(steps::inherited(&state).unwrap().is_none());
-    state.put(meta::foundings(), 1_000_u64.to_be_bytes().to_vec());
-    assert_eq!(steps::inherited(&state).unwrap().unwrap().0.file, FILE);
+fn all_files_are_searched_once_after_each_founding() {
+    let mut database = after(&[UPLOAD]);
+    assert!(steps::end_of_search(&*database.state()).unwrap().is_none());
+    for founding in [1_000_u64, 2_000] {
+        let end_in = |database: &Database| {
+            let mut state = Batch::new(database.state());
+            state.put(meta::foundings(), founding.to_be_bytes().to_vec());
+            steps::end_of_search(&state).unwrap()
+        };
+        let end = end_in(&database).unwrap();
+        database.apply(end);
+        assert!(end_in(&database).is_none());
+    }
+}
+
+fn toggle_lost(database: &Database) -> Envelope {
+    let found = steps::suspect(&*database.state(), FILE);
+    found.unwrap().unwrap().toggle
+}
+
+#[test]
+fn a_lost_file_is_reported_and_neither_backed_up_nor_moved() {
+    let mut database = after(&[A, UPLOAD]);
+    for lost in [true, false] {
+        database.apply(toggle_lost(&database));
+        let (state, whole) = (database.state(), usize::from(!lost));
+        assert_eq!(crate::backup::each_chunk(&*state).count(), whole);
+        assert_eq!(copied(&*state).items.len(), whole);
+        let marked = steps::suspects(&*state, Kind::File.prefix(), false).unwrap();
+        assert_eq!(marked.items.len(), usize::from(lost));
+        let found = crate::check::state(state).unwrap();
+        let is_named = found.iter().any(|text| text.ends_with("demo.t is lost"));
+        assert_eq!(is_named, lost, "{found:?}");
+    }
+}
+
+#[test]
+fn a_file_that_has_moved_or_gone_is_not_marked_as_lost() {
+    for other in ["finish", "purge"] {
+        let mut database = after(&[A, UPLOAD]);
+        let planned = toggle_lost(&database);
+        run(&mut database, &[other]);
+        assert!(!holds(&database, &planned), "{other}");
+    }
 }
 
 #[test]

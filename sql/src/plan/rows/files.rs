@@ -335,6 +335,10 @@ fn is_of_dropped_user(
     let Some(key) = file.owner.as_deref().map(keys::dropped_user) else {
         return Ok(false);
     };
+    let original = file
+        .original_index
+        .map(|index| Version { index, ordinal: 0 });
+    let version = original.unwrap_or(version);
     Ok(match read.get(&key)? {
         // The mark of an unused file has replaced the version of its upload.
         Some(dropped) => file.unused || version < versioned(&key, &dropped)?.0,

@@ -23,6 +23,9 @@ use crate::http::{Origins, TrustedProxies};
 use crate::limits;
 use crate::tls::HttpTls;
 
+/// The default of `--log`.
+const LOG_FILTER: &str = "info,openraft=warn";
+
 /// The options as they are given, by flags and environment variables or by the configuration file.
 /// Every field is optional, so that the other source can set it.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
@@ -192,6 +195,10 @@ pub struct ServeArgs {
     /// Encrypt scheduled backups with the key in this file
     #[arg(long, env = "DUET_BACKUP_KEY_FILE", value_name = "FILE")]
     pub backup_key_file: Option<PathBuf>,
+    /// Do no background work or scheduled backups, and write and delete nothing in the bucket of
+    /// files; for a copy of a data directory, or to stop work that fails
+    #[arg(long, env = "DUET_NO_BACKGROUND_WORK", num_args = 0..=1, default_missing_value = "true")]
+    pub no_background_work: Option<bool>,
     /// Format of log lines: human or json [default: human on a terminal, else json]
     #[arg(long, env = "DUET_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
@@ -278,6 +285,8 @@ pub struct Config {
     pub retention: raft::Retention,
     /// The schedule and the target of the leader's backups. None means no backups.
     pub backups: Option<Schedule>,
+    /// False if the node writes nothing by itself: to the log, to a bucket or to other programs.
+    pub has_background_work: bool,
     /// Format of log lines. None depends on whether stderr is a terminal.
     pub log_format: Option<LogFormat>,
     /// Filter for log lines.
@@ -450,11 +459,9 @@ impl Config {
             files,
             retention,
             backups,
+            has_background_work: args.no_background_work.or(file.no_background_work) != Some(true),
             log_format: args.log_format.or(file.log_format),
-            log: args
-                .log
-                .or(file.log)
-                .unwrap_or_else(|| "info,openraft=warn".into()),
+            log: args.log.or(file.log).unwrap_or_else(|| LOG_FILTER.into()),
         };
         config.check()?;
         Ok(config)

@@ -35,6 +35,9 @@ pub struct Report {
     /// The files in use that a recovery has lost. Only the leader looks for them.
     #[prost(message, optional, tag = "9")]
     pub lost_files: Option<Names>,
+    /// True if the node was started without background work.
+    #[prost(bool, tag = "10")]
+    pub no_background_work: bool,
 }
 
 /// The beginning of a list of names.

@@ -26,9 +26,18 @@ impl Background {
         }
     }
 
-    /// Starts the tasks of the services, which end when the node stops. Some of them only have work
-    /// on the leader.
-    pub fn start(&self, wake_sender: Arc<dyn WakeSender>) {
+    /// Starts the tasks that requests need and that change only this node. They end with the node.
+    pub fn start_local_tasks(&self) {
+        self.services.live.start_relay();
+        let services = Arc::clone(&self.services);
+        tokio::spawn(async move { services.sql.end_locked_out().await });
+        tokio::spawn(self.services.files.clone().keep_chunks());
+        self.services.files.watch_bucket();
+    }
+
+    /// Starts the tasks that write to the log, to a bucket or to other programs. They only have
+    /// work on the leader, and end with the node.
+    pub fn start_work(&self, wake_sender: Arc<dyn WakeSender>) {
         let Services {
             sql, topics, files, ..
         } = &*self.services;
@@ -46,15 +55,11 @@ impl Background {
         tokio::spawn(sql.jobs().clone().keep_up());
         tokio::spawn(sql.temporary().clone().run());
         tokio::spawn(self.services.live.clone().tend_logs());
-        self.services.live.start_relay();
-        let services = Arc::clone(&self.services);
-        tokio::spawn(async move { services.sql.end_locked_out().await });
         let services = Arc::clone(&self.services);
         tokio::spawn(async move {
             let write = |job, step| services.sql.write_for_job(job, step);
             services.sql.jobs().run_every_user(write).await;
         });
-        tokio::spawn(files.clone().keep_chunks());
         tokio::spawn(files.clone().remove_unused());
         files.start_bucket_tasks();
     }

@@ -61,6 +61,7 @@ pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
     found.extend(members().filter_map(lost_files));
     found.extend(members().filter_map(missing_files));
     found.extend(members().flat_map(failed_tasks));
+    found.extend(members().filter_map(without_background_work));
     found.extend(silent_archiver(status));
     found.extend(even(&quorum).filter(|_| can_write));
     found.extend(members().flat_map(lagging_or_draining));
@@ -251,6 +252,15 @@ fn failed_tasks(member: &Member) -> impl Iterator<Item = Finding> {
             format!("node {} cannot {task}: {}", member.node_id, error.as_ref()?),
             "correct the cause; the node tries again within a minute",
         ))
+    })
+}
+
+fn without_background_work(member: &Member) -> Option<Finding> {
+    (member.no_background_work == Some(true)).then(|| {
+        finding(
+            format!("node {} runs with --no-background-work", member.node_id),
+            "restart it without the flag, unless its data directory is a copy",
+        )
     })
 }
 

@@ -128,6 +128,9 @@ pub struct Member {
     /// The files in use that a recovery has lost, as `sub/id`, if any. Only the leader has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_files: Option<NameList>,
+    /// True if the member runs with `--no-background-work`. Left out otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_background_work: Option<bool>,
     /// Reason why the member does not respond to this node. If it does: the error of another
     /// member whose connection to it is rejected. Only for administrators.
     #[serde(default, skip_serializing_if = "Option::is_none")]

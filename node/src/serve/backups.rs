@@ -22,7 +22,10 @@ pub fn start(
     mut stopping: watch::Receiver<bool>,
 ) -> Result<Arc<Scheduled>, ServeError> {
     let scheduled = Arc::new(Scheduled {
-        schedule: config.backups.clone(),
+        schedule: config
+            .backups
+            .clone()
+            .filter(|_| config.has_background_work),
         failures: Failures::new(report),
     });
     if scheduled.schedule.is_none() {

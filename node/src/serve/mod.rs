@@ -17,10 +17,11 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use raft::rpc::{Connection, Routes};
-use raft::{Certificates, Member, Options, Raft, Removed, RpcService, Stopped};
+use raft::{Certificates, Member, Options, Raft, Removed, Report, RpcService, Stopped};
 use service::Settings;
 use service::auth::documents::Documents;
 use service::auth::providers::Providers;
+use service::background::Background;
 use service::consensus::Consensus;
 use service::counters::Metrics;
 use service::fatal::{self, FatalReporter};
@@ -154,7 +155,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         dispatcher: dispatcher.clone(),
         requests: front.admission().slots().clone(),
     });
-    background.start(Arc::new(HttpWakeSender::default()));
+    start_background(&config, &background, &report);
     let edge = Edge {
         dispatcher,
         readiness: readiness.clone(),
@@ -193,6 +194,16 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     Ok(())
 }
 
+fn start_background(config: &Config, background: &Background, report: &watch::Sender<Report>) {
+    background.start_local_tasks();
+    if config.has_background_work {
+        background.start_work(Arc::new(HttpWakeSender::default()));
+    } else {
+        tracing::warn!("--no-background-work is set; this node only serves requests");
+        report.send_modify(|report| report.no_background_work = true);
+    }
+}
+
 /// Returns the settings of the services, and opens the directories that they use.
 fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
     let chunks = ChunkStore::open(&config.data_dir)
@@ -207,7 +218,7 @@ fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
         files: FileSettings {
             max_bytes: config.files.max_bytes,
             sweep_interval: config.files.sweep_interval,
-            buckets: files::Buckets::new(crate::bucket::open),
+            buckets: files::Buckets::new(crate::bucket::open, config.has_background_work),
             ..FileSettings::new(chunks)
         },
         has_scram: config.has_scram,

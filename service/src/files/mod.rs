@@ -73,7 +73,7 @@ impl FileSettings {
     pub fn new(chunks: ChunkStore) -> FileSettings {
         FileSettings {
             chunks: Arc::new(chunks),
-            buckets: Buckets::new(|_| Err(std::io::ErrorKind::Unsupported.into())),
+            buckets: Buckets::new(|_| Err(std::io::ErrorKind::Unsupported.into()), true),
             max_bytes: limits::FILE_MAX_BYTES,
             sweep_interval: Duration::from_millis(limits::FILE_SWEEP_INTERVAL_MS),
             complete_at: watch::Sender::new(0),

@@ -27,6 +27,7 @@ async fn a_purge_reaches_the_bucket_after_an_outage_and_a_crash() {
     it.until_doctor_exits(1).await;
     it.cluster.kill_all();
     it.bucket.endpoint.repair().await;
+    only_serves_without_background_work(&mut it).await;
     it.cluster.restart(&[0]).await;
     assert_eq!(it.until_objects("a", 2).await, kept);
     it.until_metric(UNDELETED, 0.0).await;
@@ -35,6 +36,27 @@ async fn a_purge_reaches_the_bucket_after_an_outage_and_a_crash() {
     for request in it.bucket.endpoint.take_requests() {
         assert_ne!(request.operation, Operation::DeleteMany);
     }
+}
+
+/// Starts a stopped node that has objects to delete, as a copy is started, and stops it again.
+async fn only_serves_without_background_work(it: &mut Fixture) {
+    let node = &mut it.cluster.nodes_mut()[0];
+    node.spawn(&["--no-background-work".into()]);
+    node.ready().await;
+    let url = node.url();
+    it.assert_served(0..2).await;
+    let set = it.root.sql(&set_files_to("b")).await;
+    let reason = set.body.to_string();
+    assert!(reason.contains("--no-background-work"), "{set:?}");
+    it.root.ok("CREATE USER carl").await;
+    // A purge is a background task. The wait is longer than the interval of the cleaner.
+    let soon = [("Duet-Timeout-Ms", "1500")];
+    let purge = it.root.sql_on(&url, "DROP USER carl PURGE", &soon).await;
+    assert_ne!(purge.status, 200, "{purge:?}");
+    let found = it.until_doctor_exits(1).await;
+    assert!(found.contains("runs with --no-background-work"), "{found}");
+    assert_eq!(it.objects("a").await.len(), 4);
+    it.cluster.kill_all();
 }
 
 /// Waits until a request is delayed, and then pauses the leader and returns it.

@@ -43,6 +43,7 @@ pub fn voter(node_id: u64) -> Member {
         undeleted_files: None,
         unknown_objects: None,
         lost_files: None,
+        no_background_work: None,
         connection_error: None,
         connection_rejected: false,
         certificate_error: None,

@@ -73,14 +73,20 @@ type Open = fn(&str) -> io::Result<Arc<dyn Bucket>>;
 #[derive(Clone)]
 pub struct Buckets {
     open: Open,
+    is_writable: bool,
     by_id: Arc<Mutex<BTreeMap<String, Arc<Objects>>>>,
 }
 
 impl Buckets {
-    /// `open` returns the objects under a URL, without accessing them.
-    pub fn new(open: Open) -> Buckets {
+    /// `open` returns the objects under a URL, without accessing them. Without `is_writable`, all
+    /// writes and deletions fail.
+    pub fn new(open: Open, is_writable: bool) -> Buckets {
         let by_id = Arc::default();
-        Buckets { open, by_id }
+        Buckets {
+            open,
+            is_writable,
+            by_id,
+        }
     }
 
     fn connect(&self, place: &Place) -> Result<Objects> {
@@ -88,6 +94,7 @@ impl Buckets {
         Ok(Objects {
             bucket: (self.open)(&url).map_err(unavailable)?,
             url,
+            is_writable: self.is_writable,
             turns: Turns::new(
                 limits::BUCKET_REQUESTS_MAX,
                 limits::BUCKET_REQUESTS_PER_USER,
@@ -122,6 +129,7 @@ impl Buckets {
 struct Objects {
     bucket: Arc<dyn Bucket>,
     url: String,
+    is_writable: bool,
     turns: Turns<String>,
     /// True if a request has timed out, and none has succeeded since it began.
     is_stalled: AtomicBool,
@@ -170,12 +178,19 @@ impl Objects {
     }
 
     async fn put(&self, name: String, bytes: Bytes) -> Result<()> {
+        self.require_writable()?;
         let request = Arc::clone(&self.bucket).put(name, bytes);
         self.run(NODE, request).await
     }
 
     async fn delete(&self, name: String) -> Result<()> {
+        self.require_writable()?;
         self.run(NODE, Arc::clone(&self.bucket).delete(name)).await
+    }
+
+    fn require_writable(&self) -> Result<()> {
+        let refused = || unavailable("--no-background-work forbids writes to a bucket");
+        self.is_writable.then_some(()).ok_or_else(refused)
     }
 
     async fn delete_copy(&self, garbage: Garbage) -> Result<()> {

@@ -22,19 +22,17 @@ use crate::limits;
 const LOOK_INTERVAL: Duration = Duration::from_millis(limits::BUCKET_LOOK_INTERVAL_MS);
 
 impl FileService {
-    /// Starts the tasks, which end with the node. Most do nothing until `files_to` is set.
+    /// Starts the tasks that only read, and end with the node.
+    pub fn watch_bucket(&self) {
+        for task in [Task::Check, Task::Count] {
+            tokio::spawn(self.clone().repeat(task));
+        }
+    }
+
+    /// Starts the other tasks, which end with the node. Most do nothing until `files_to` is set.
     pub fn start_bucket_tasks(&self) {
         use Task::*;
-        for task in [
-            Check,
-            Walk,
-            Count,
-            Move,
-            Delete,
-            DeleteAgain,
-            List,
-            FindLost,
-        ] {
+        for task in [Walk, Move, Delete, DeleteAgain, List, FindLost] {
             tokio::spawn(self.clone().repeat(task));
         }
     }

@@ -240,6 +240,23 @@ fn a_new_user_does_not_get_the_files_of_a_dropped_one() {
     assert!(!can_read(&database, "alice", "messages"));
     let error = database.refused("alice", &again("2"));
     assert_error(&error, ErrorCode::InvalidInput, "does not exist");
+
+    // A file that was lost and has returned has a newer record than the DROP USER.
+    let returned = FileRecord {
+        original_index: Some(1),
+        ..records(&database).remove(0)
+    };
+    let change = Change {
+        key: keys::file(ID).into(),
+        after: Some(returned.encode_to_vec().into()),
+        event: None,
+    };
+    let write = CommandKind::Write(Write {
+        changes: vec![change],
+        ..Write::default()
+    });
+    database.apply(&[], &[write.into()]).expect("no conditions");
+    assert!(!can_read(&database, "alice", "messages"));
 }
 
 #[test]

@@ -25,7 +25,12 @@ const SCHEMA: &str = "
     ALTER TABLE posts ENABLE ROW LEVEL SECURITY;
     CREATE POLICY own ON bids USING (who = current_user);
     CREATE POLICY own ON members USING (who = current_user);
-    CREATE POLICY joined ON posts USING (room IN (SELECT room FROM members))";
+    CREATE POLICY joined ON posts USING (room IN (SELECT room FROM members));
+    CREATE TABLE days AS SELECT id, day FROM bids;
+    CREATE TABLE picks (id INT);
+    GRANT SELECT, INSERT ON days, picks TO PUBLIC;
+    ALTER TABLE picks ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY bidders ON picks USING (0 IN (SELECT room FROM bids WHERE amount <= 40))";
 
 /// The number of hidden rows in each state, and the size of their notes. They exceed the rows, the
 /// bytes and the steps of the direct executor, and the keys after which an index is estimated.
@@ -36,7 +41,8 @@ fn hidden() -> Vec<(usize, usize)> {
 }
 
 /// `{n}` is a number below 100, and the other names are those of [`PARTS`].
-const STATEMENTS: [&str; 16] = [
+const STATEMENTS: [&str; 17] = [
+    "INSERT INTO picks SELECT id FROM days ORDER BY day LIMIT 10 RETURNING id",
     "SELECT id FROM bids WHERE amount <= {n} ORDER BY day LIMIT 3",
     "SELECT id FROM bids WHERE {filter} {order} {limit}",
     "SELECT id, note FROM bids WHERE {filter} AND {filter} {order} {limit}",

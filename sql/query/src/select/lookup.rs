@@ -16,7 +16,6 @@ use sql_catalog::answer::{ResultColumn, Rows};
 use sql_catalog::catalog::{Catalog, Found};
 use sql_catalog::failure::Result;
 use sql_catalog::session::{Param, Session};
-use sql_catalog::work;
 use sql_functions::values::wire_types;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
 use sqlparser::ast::{ObjectName, Query};
@@ -50,9 +49,6 @@ impl QueryEngine {
             let (access, conditions) = (lookup.access(), &lookup.selected.joins.conditions);
             let rows = match conditions::row_keys(access, conditions) {
                 Some(keys) => lookup.by_row_keys(keys)?,
-                // The statement has its own thread, because this lookup took too long on a shared
-                // one, or because the rows are returned piece by piece.
-                None if work::has_own_thread() && !lookup.has_policies() => None,
                 None => {
                     let keys = self.keys_of(access.table(), session)?;
                     lookup.by_any_key(&keys)?
@@ -129,10 +125,6 @@ impl Lookup<'_> {
     /// Returns the access to the table that is read first.
     fn access(&self) -> &RowAccess {
         &self.accesses[self.selected.joins.first]
-    }
-
-    fn has_policies(&self) -> bool {
-        self.accesses.iter().any(|of| of.filter().is_some())
     }
 
     fn matches(&self) -> Result<Matches<'_>> {

@@ -25,6 +25,7 @@ use service::slots::{Pace, Slot};
 use tokio::sync::Notify;
 use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
+use wire::sql::SqlRequest;
 
 use super::call::Incoming;
 use crate::limits::{self, LABEL_MAX_BYTES};
@@ -84,7 +85,7 @@ pub async fn receive(
     let received = tokio::time::timeout_at(until.into(), receive).await;
     let (request, upload) =
         received.unwrap_or_else(|_| Err(too_late("timed out while reading the request body")))?;
-    let body = serde_json::to_vec(&request).map_err(|error| malformed(&error))?;
+    let body = encoded(&request)?;
     slot.hold_body(body.len())?;
     Ok(Form {
         body: body.into(),
@@ -95,6 +96,16 @@ pub async fn receive(
             false => incoming.deadline()?,
         },
     })
+}
+
+/// Returns the request as JSON. These bytes must never change, because their hash is stored with an
+/// idempotency key. If the fields are invalid, the SQL service reports that.
+fn encoded(fields: &Fields) -> Result<Vec<u8>> {
+    let given = serde_json::to_vec(fields).map_err(|error| malformed(&error))?;
+    match serde_json::from_slice::<SqlRequest>(&given) {
+        Ok(request) => serde_json::to_vec(&request).map_err(|error| malformed(&error)),
+        Err(_) => Ok(given),
+    }
 }
 
 async fn read(
@@ -275,5 +286,29 @@ impl Stream for ReadAhead<'_> {
                 return Poll::Ready(Some(Ok(data)));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_form_are_frozen() {
+        let mut fields = Fields::new();
+        for (name, text) in [
+            ("namespace_id", "app"),
+            ("json_params", "[]"),
+            ("param_types", r#"[null, "JSON"]"#),
+            ("params", r#"[1.50, {"a": 1}]"#),
+            ("sql", "SELECT $1, $2"),
+        ] {
+            set_part(&mut fields, name, text.to_owned()).unwrap();
+        }
+        let expected = concat!(
+            r#"{"sql":"SELECT $1, $2","params":[1.50,{"a": 1}],"#,
+            r#""param_types":[null,"JSON"],"namespace_id":"app"}"#
+        );
+        assert_eq!(encoded(&fields).unwrap(), expected.as_bytes());
     }
 }

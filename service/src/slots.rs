@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use types::limits::BODY_SMALL_BYTES;
+use types::limits::{BODY_MAX_BYTES, BODY_SMALL_BYTES};
 use types::{Error, ErrorCode, Result};
 
 pub use self::pace::Pace;
@@ -22,6 +22,9 @@ use crate::limits::{
 };
 use crate::reserve::Roles;
 use crate::share::{self, NoShare, Share, Shares};
+
+/// Memory that a user can expect to get. Below it, a refusal ends the slow transfers of others.
+const OWN_MIN_BYTES: usize = BODY_MAX_BYTES;
 
 /// The slots for requests. Clones are cheap and share the slots.
 #[derive(Clone)]
@@ -168,15 +171,15 @@ impl Memory {
                 Ok(())
             }),
         };
-        // A user's first slot is taken before the others.
-        if let Err(NoShare::AllTaken | NoShare::HasMany(1)) = grown {
-            self.refusals.fetch_add(1, Ordering::Relaxed);
-        }
         grown.map_err(|none| match none {
-            NoShare::AllTaken | NoShare::HasMany(1) => Error::new(
-                ErrorCode::Overloaded,
-                "this node has too little memory for more request bodies; try again later",
-            ),
+            // A user who holds less than one request may is not the cause.
+            NoShare::AllTaken | NoShare::HasMany(..OWN_MIN_BYTES) => {
+                self.refusals.fetch_add(1, Ordering::Relaxed);
+                Error::new(
+                    ErrorCode::Overloaded,
+                    "this node has too little memory for more request bodies; try again later",
+                )
+            }
             NoShare::HasMany(own) => Error::new(
                 ErrorCode::RateLimitExceeded,
                 format!(
@@ -205,7 +208,6 @@ fn refused(none: NoShare, holder: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use types::limits::BODY_MAX_BYTES;
     use types::schema::Role;
 
     use super::*;
@@ -236,5 +238,22 @@ mod tests {
         assert_eq!(small, Ok(Ok(())));
         held.pop();
         assert!(hold("mallory").is_ok());
+    }
+
+    #[test]
+    fn a_body_that_cannot_grow_ends_the_slow_transfers_of_others() {
+        let slots = Slots::new(&Roles::new(|_| Role::Service));
+        let (mut held, mut error) = (Vec::new(), None);
+        for user in 0..1_000 {
+            let mut slot = slots.of_user(&format!("user{user}")).unwrap();
+            let mut frames = (1..=64).map(|count| slot.hold_body(BODY_MAX_BYTES / 64 * count));
+            error = frames.find_map(Result::err);
+            held.push(slot);
+            if error.is_some() {
+                break;
+            }
+        }
+        assert_eq!(error.unwrap().code, ErrorCode::Overloaded);
+        assert_eq!(slots.refusals.load(Ordering::Relaxed), 1);
     }
 }

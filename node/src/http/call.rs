@@ -15,7 +15,7 @@ use service::session::ClientSession;
 use service::slots::Slot;
 use service::sql::{Commits, Sql};
 use types::limits::{
-    AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
+    AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, BODY_SMALL_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
     IDEMPOTENCY_KEY_MAX_BYTES, SQL_BODY_MAX_BYTES,
 };
 use types::trace::TraceParent;
@@ -262,7 +262,12 @@ pub async fn read_body(
     let read = async {
         let mut body = Limited::new(body, most);
         let (mut parts, mut bytes) = (Vec::new(), 0);
-        while let Some(frame) = body.frame().await {
+        let pace = slot.pace(Duration::from_millis(read_max_ms));
+        // A small body takes no memory from others.
+        while let Some(frame) = match bytes > BODY_SMALL_BYTES {
+            true => Box::pin(pace.wait_for(body.frame())).await?,
+            false => body.frame().await,
+        } {
             let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
                 true => too_large(),
                 false => Error::new(
@@ -273,6 +278,7 @@ pub async fn read_body(
             // Trailers are ignored.
             if let Ok(part) = frame.into_data() {
                 bytes += part.len();
+                pace.moved(part.len());
                 slot.hold_body(bytes)?;
                 parts.push(part);
             }

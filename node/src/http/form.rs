@@ -23,7 +23,9 @@ use service::dispatch::Dispatcher;
 use service::files::Upload;
 use service::slots::{Pace, Slot};
 use tokio::sync::Notify;
-use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES};
+use types::limits::{
+    BODY_MAX_BYTES, BODY_SMALL_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES,
+};
 use types::{Error, ErrorCode, Result};
 use wire::sql::SqlRequest;
 
@@ -69,17 +71,18 @@ pub async fn receive(
         true => deadline.at(),
         false => Instant::now() + Duration::from_millis(FILE_UPLOAD_MAX_MS),
     };
-    // The state of this node may be stale until the first file has checked the account.
-    let (user, checked) = (slot.user().to_owned(), Notify::new());
+    // A lock-out in the state of this node may be stale, so it counts only once the form holds
+    // shared memory. A file has checked the account by then.
+    let (user, holds_memory) = (slot.user().to_owned(), Notify::new());
     let receive = async {
         let locked_out = async {
-            checked.notified().await;
+            holds_memory.notified().await;
             dispatcher.until_locked_out(&user).await
         };
         tokio::select! {
             biased;
             error = locked_out => Err(error),
-            read = read(incoming, boundary, body, slot, (dispatcher, &checked)) => read,
+            read = read(incoming, boundary, body, slot, (dispatcher, &holds_memory)) => read,
         }
     };
     let received = tokio::time::timeout_at(until.into(), receive).await;
@@ -113,7 +116,7 @@ async fn read(
     boundary: String,
     body: &mut Body,
     slot: &mut Slot,
-    (dispatcher, checked): (&Dispatcher, &Notify),
+    (dispatcher, holds_memory): (&Dispatcher, &Notify),
 ) -> Result<(Fields, Option<Upload>)> {
     let ahead = &Ahead {
         bytes: AtomicUsize::new(0),
@@ -138,7 +141,7 @@ async fn read(
                     slot.hold_file(incoming.content_length().unwrap_or(most).min(most))?;
                     let deadline = incoming.deadline()?;
                     let files = dispatcher.receive_files(slot.user(), deadline).await?;
-                    checked.notify_one();
+                    holds_memory.notify_one();
                     files
                 }
             };
@@ -168,6 +171,9 @@ async fn read(
                 return Err(Error::new(ErrorCode::BodyTooLarge, message));
             }
             slot.hold_body(text_bytes)?;
+            if text_bytes > BODY_SMALL_BYTES {
+                holds_memory.notify_one();
+            }
             text.extend_from_slice(&bytes);
         }
         let text = String::from_utf8(text);

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Measures how long a transfer waits for its client.
 pub struct Pace {
-    /// Number of requests that have found no memory, although their users had none.
+    /// Number of requests that have found no memory, although their users had little.
     refusals: Arc<AtomicU64>,
     idle_max: Duration,
     step: Mutex<Step>,

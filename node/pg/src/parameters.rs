@@ -48,10 +48,22 @@ pub async fn read_all(client: &Client, given: Vec<Given>, zone: TimeZone) -> Res
         all.collect()
     }
 
+    converted(client, (given, zone), convert).await
+}
+
+/// Returns `convert(input)`, from a thread of the user unless it is brief.
+///
+/// # Errors
+/// Those of `convert`, and those of a statement that waits for a thread or has too little memory.
+pub async fn converted<I: Send + 'static, T: Send + 'static>(
+    client: &Client,
+    input: I,
+    convert: fn(&I) -> Result<T>,
+) -> Result<T> {
     let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
     let edge = client.admission.opened(deadline).await?;
     let (sql, caller) = (edge.dispatcher.sql(), (&*client.caller.user, deadline));
-    sql.convert(caller, (given, zone), convert).await
+    sql.convert(caller, input, convert).await
 }
 
 /// Reads a parameter of type `of`.

@@ -80,6 +80,11 @@ impl Reader {
         self.is_complete = true;
     }
 
+    /// Returns the names and types of the columns if the rows are [`Tuples`].
+    pub fn binary_columns(&self) -> Option<Vec<(String, Type)>> {
+        (self.options.format == CopyFormat::Binary).then(|| self.columns.clone())
+    }
+
     /// Returns the values of the next row, or none if its end has not arrived.
     ///
     /// # Errors
@@ -270,7 +275,7 @@ impl Reader {
         if usize::try_from(count) != Ok(expected) {
             return Err(format!("row field count is {count}, expected {expected}"));
         }
-        let Some((values, length)) = tuple(&self.data[2..], &self.columns)? else {
+        let Some((values, length)) = tuple(&self.data[2..], expected)? else {
             return self.incomplete();
         };
         self.data.advance(2 + length);
@@ -310,13 +315,13 @@ impl Reader {
     }
 }
 
-/// Reads the values of a row in binary format. Returns them with their length, or none if the rest
-/// of the row has not arrived.
-fn tuple(data: &[u8], columns: &[(String, Type)]) -> Result<Option<(Vec<Value>, usize)>, String> {
+/// Splits a row in binary format. Returns the bytes of its values with their length, or none if the
+/// rest of the row has not arrived.
+fn tuple(data: &[u8], columns: usize) -> Result<Option<(Vec<Value>, usize)>, String> {
     let mut rest = data;
-    // A large row arrives in many pieces, so its values are converted only when it is complete.
-    let mut parts = Vec::with_capacity(columns.len());
-    for _ in columns {
+    // A large row arrives in many pieces, so its values are copied only when it is complete.
+    let mut parts = Vec::with_capacity(columns);
+    for _ in 0..columns {
         let Some((length, after)) = rest.split_first_chunk() else {
             return Ok(None);
         };
@@ -333,15 +338,52 @@ fn tuple(data: &[u8], columns: &[(String, Type)]) -> Result<Option<(Vec<Value>, 
         rest = after;
         parts.push(Some(part));
     }
-    let mut row = Vec::with_capacity(columns.len());
-    for (part, (name, of)) in parts.into_iter().zip(columns) {
-        row.push(match part {
-            Some(part) => values::from_binary(part, of)
-                .ok_or_else(|| format!("incorrect binary data format for column \"{name}\""))?,
-            None => Value::Null,
-        });
-    }
+    let value = |part: Option<&[u8]>| part.map_or(Value::Null, |of| Value::Bytes(of.to_vec()));
+    let row = parts.into_iter().map(value).collect();
     Ok(Some((row, data.len() - rest.len())))
+}
+
+/// Rows in binary format, as a [`Reader`] returns them.
+pub struct Tuples {
+    /// The bytes of all values.
+    pub values: Vec<Value>,
+    /// Names and types of the columns.
+    pub columns: Vec<(String, Type)>,
+    /// Number of the first row.
+    pub first_line: u64,
+}
+
+impl Tuples {
+    /// Returns the values with their types, or the error about invalid data. Values can grow by
+    /// far, so this counts its work.
+    ///
+    /// # Errors
+    /// Those of [`sql::work::step`].
+    pub fn converted(&self) -> types::Result<PgWireResult<Vec<Value>>> {
+        let mut all = Vec::with_capacity(self.values.len());
+        for (row, line) in self
+            .values
+            .chunks(self.columns.len())
+            .zip(self.first_line..)
+        {
+            for (value, (name, of)) in row.iter().zip(&self.columns) {
+                let Value::Bytes(bytes) = value else {
+                    all.push(Value::Null);
+                    continue;
+                };
+                let value = values::from_binary(bytes, of);
+                // An array that exceeds the user's memory is not invalid.
+                sql::work::step(0)?;
+                let Some(value) = value else {
+                    let message = format!("incorrect binary data format for column \"{name}\"");
+                    return Ok(Err(errors::copy_data(&message, line)));
+                };
+                sql::work::step_converted(&value, bytes.len())?;
+                all.push(value);
+            }
+        }
+        Ok(Ok(all))
+    }
 }
 
 /// Replaces the escapes in a value of the text format.
@@ -421,14 +463,26 @@ mod tests {
         for piece in data.chunks(piece) {
             reader.add(piece);
             while let Some(row) = reader.next_row()? {
-                rows.push(as_json(row));
+                rows.push(row);
             }
         }
         reader.complete();
         while let Some(row) = reader.next_row()? {
-            rows.push(as_json(row));
+            rows.push(row);
         }
-        Ok(rows)
+        let typed = |values| match reader.binary_columns() {
+            Some(columns) => Tuples {
+                values,
+                columns,
+                first_line: 1,
+            }
+            .converted()
+            .unwrap(),
+            None => Ok(values),
+        };
+        rows.into_iter()
+            .map(|row| typed(row).map(as_json))
+            .collect()
     }
 
     fn rows(statement: &str, data: &[u8]) -> Vec<Json> {

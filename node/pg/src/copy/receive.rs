@@ -24,8 +24,8 @@ use types::value::Value;
 use super::super::memory::Held;
 use super::super::session::{Session, session};
 use super::super::statement::ChosenTypes;
-use super::super::{errors, values};
-use super::read::Reader;
+use super::super::{errors, parameters, values};
+use super::read::{Reader, Tuples};
 use super::table::Table;
 
 /// The hint in the error for a COPY that is too large for one transaction.
@@ -155,10 +155,19 @@ impl Input {
     }
 
     async fn insert(&mut self, session: &Session) -> PgWireResult<()> {
-        let values = std::mem::take(&mut self.values);
+        let mut values = std::mem::take(&mut self.values);
         let rows = values.len() / self.columns.len();
         let text = self.table.insert(&self.columns, rows);
         let (first, last) = (self.inserted_line + 1, self.reader.line());
+        if let Some(columns) = self.reader.binary_columns() {
+            let tuples = Tuples {
+                values,
+                columns,
+                first_line: first,
+            };
+            let converted = parameters::converted(&session.client, tuples, Tuples::converted);
+            values = converted.await.map_err(|error| errors::of(&error))??;
+        }
         // The limits of a user refuse a commit, with the same SQLSTATE as a transaction that is too
         // large. Outside of a transaction, this statement is that commit.
         let in_transaction = session.status().await != TransactionStatus::Idle;
@@ -188,6 +197,7 @@ impl Input {
 fn size(value: &Value) -> usize {
     match value {
         Value::Text(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
         _ => 8,
     }
 }

@@ -41,6 +41,7 @@ const SCHEMA: &str = "
     CREATE USER TABLE app.rows (room TEXT, id BIGINT, body TEXT, photo FILE,
       PRIMARY KEY (room, id));
     CREATE INDEX ON app.rows (id, body);
+    CREATE USER TABLE app.lists (numbers NUMERIC[] CHECK (numbers IS NULL));
     CREATE STREAM TABLE app.tokens (id NUMERIC PRIMARY KEY) WITH (TTL_SECONDS = 1, durable = false);
     ALTER SYSTEM SET user_statements = 'listed'";
 

@@ -177,6 +177,13 @@ fn pairs() -> Vec<Case> {
     all
 }
 
+/// Returns an array in binary format.
+fn large_numbers(length: usize) -> Vec<u8> {
+    let head = [1, 0, NUMERIC, u32::try_from(length).unwrap(), 1];
+    let elements = sized(&LARGE_NUMBER).repeat(length);
+    [head.map(u32::to_be_bytes).concat(), elements].concat()
+}
+
 fn messages() -> Vec<Case> {
     let commas = |times: usize| format!("SELECT /**/ $1{}", ",".repeat(SQL_BYTES * times));
     let mut all = vec![
@@ -191,10 +198,14 @@ fn messages() -> Vec<Case> {
             bound("SELECT $1", (NUMERIC, &LARGE_NUMBER), PARAMS * times)
         }),
         Case::new("Bind, with an array of numbers", |times| {
-            let length = u32::try_from(ELEMENTS * times).unwrap();
-            let head = [1, 0, NUMERIC, length, 1].map(u32::to_be_bytes).concat();
-            let array = [head, sized(&LARGE_NUMBER).repeat(ELEMENTS * times)].concat();
+            let array = large_numbers(ELEMENTS * times);
             bound("SELECT cardinality($1)", (NUMERICS, &array), 1)
+        }),
+        Case::new("CopyData, with an array of numbers", |times| {
+            let head = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x01";
+            let row = [&head[..], &sized(&large_numbers(ELEMENTS * times))].concat();
+            let copy = text("COPY app.lists FROM STDIN (FORMAT binary)");
+            Request::Postgres(vec![(b'Q', copy), (b'd', row), (b'c', Vec::new())])
         }),
     ];
     for (kind, before, after) in [

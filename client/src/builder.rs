@@ -213,7 +213,9 @@ fn trusting(authorities: Option<&[u8]>, tls: bool) -> Result<reqwest::ClientBuil
 
 /// Returns a URL to which the paths of the API can be appended. The scheme defaults to `http`.
 fn base_url(text: &str) -> Result<String, Error> {
-    let wrong = |reason: &str| Error::Configuration(format!("invalid node URL {text:?}: {reason}"));
+    let shown = crate::error::without_passwords(text);
+    let wrong =
+        |reason: &str| Error::Configuration(format!("invalid node URL {shown:?}: {reason}"));
     let text = text.trim();
     let with_scheme = if text.contains("://") {
         text.to_owned()
@@ -236,6 +238,18 @@ fn base_url(text: &str) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_repeat_no_password_of_a_url() {
+        let tried = vec!["http://root:xyzzy@db:1: refused".to_owned()];
+        let invalid = base_url("postgres://root:xyzzy@db/duet").unwrap_err();
+        for error in [Error::Unreachable { tried }, invalid].map(|of| of.to_string()) {
+            assert!(
+                error.contains("…@db") && !error.contains("xyzzy"),
+                "{error}"
+            );
+        }
+    }
 
     #[test]
     fn urls_are_normalized() {

@@ -16,7 +16,7 @@ pub enum Error {
     #[error("the request may have taken effect; its outcome is unknown: {0}")]
     Unknown(UnknownCause),
     /// No node could be reached. The request had no effect.
-    #[error("no node could be reached: {}", .tried.join("; "))]
+    #[error("no node could be reached: {}", without_passwords(&.tried.join("; ")))]
     Unreachable {
         /// One entry per attempt: the node and the reason.
         tried: Vec<String>,
@@ -34,7 +34,7 @@ pub enum UnknownCause {
     #[error("{0}")]
     Server(Box<ReceivedError>),
     /// The connection broke, or no response arrived in time.
-    #[error("{url}: {reason}")]
+    #[error("{}: {reason}", without_passwords(.url))]
     Connection {
         /// URL of the node.
         url: String,
@@ -42,7 +42,7 @@ pub enum UnknownCause {
         reason: String,
     },
     /// The response could not be parsed.
-    #[error("{url} sent an invalid response: {reason}")]
+    #[error("{} sent an invalid response: {reason}", without_passwords(.url))]
     Unreadable {
         /// URL of the node.
         url: String,
@@ -69,4 +69,16 @@ impl Error {
     pub fn maybe_applied(&self) -> bool {
         matches!(self, Error::Unknown(_))
     }
+}
+
+/// Returns a text without the user names and passwords in its URLs.
+pub(crate) fn without_passwords(text: &str) -> String {
+    let words = text.split(' ').map(|word| {
+        let start = word.find("://").map_or(0, |at| at + "://".len());
+        match word[start..].rsplit_once('@') {
+            Some((user, host)) if user.contains(':') => format!("{}…@{host}", &word[..start]),
+            _ => word.to_owned(),
+        }
+    });
+    words.collect::<Vec<_>>().join(" ")
 }

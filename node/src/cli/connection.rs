@@ -23,6 +23,7 @@ pub struct ConnectionArgs {
     #[arg(
         long = "url",
         env = "DUET_URL",
+        hide_env_values = true,
         value_name = "URL",
         value_delimiter = ',',
         global = true

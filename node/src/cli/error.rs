@@ -223,7 +223,13 @@ fn statement_up_to(text: &str, line: u64, column: u64) -> String {
     let mut lines: Vec<&str> = text.lines().take(count(line)).collect();
     let last = lines.pop().unwrap_or_default();
     let last: String = last.chars().take(count(column)).collect();
+    // A semicolon in a string or a comment ends no statement.
+    let ends_statement = |at: &usize| {
+        let probe = format!("{}\nx", lines[..=*at].join("\n"));
+        sql::split(&probe).is_ok_and(|parts| parts.last().is_some_and(|of| of.trim() == "x"))
+    };
     let end = lines.iter().rposition(|of| of.trim_end().ends_with(';'));
+    let end = end.filter(ends_statement);
     format!("{}\n{last}", lines[end.map_or(0, |at| at + 1)..].join("\n"))
 }
 
@@ -278,6 +284,8 @@ mod tests {
             "CRATE USER ann WITH PASSWORD 'xyzzy'",
             "CREATE USER ann PASWORD 'xyzzy'",
             "ALTER USER ann 'xyzzy'",
+            "ALTER USER ann PASSWORD -- the old one;\n 'xyzzy' ROL dba",
+            "ALTER USER ann PASSWORD 'a;\nb' 'xyzzy'",
             "ALTER USER ann PASSWORD\n  \"xyzzy\"",
             "ALTER USER ann PASSWORD 1xyzzy",
             "ALTER USER ann PASSWORD 'xyzzy",

@@ -1,5 +1,5 @@
 //! The first start of a node, with an empty data directory: it bootstraps a cluster or joins one.
-//! Later starts only warn of a `--join` that has no effect.
+//! Later starts only warn of a `--join` that has no effect, and refuse the copy of a member.
 
 use std::time::Duration;
 
@@ -88,6 +88,26 @@ pub async fn identity(
 pub fn warn_of_ignored_join(config: &Config, raft: &Raft, runtime: &Handle) {
     let (begin, secret) = (config.begin.clone(), config.secret());
     tokio::spawn(check_join(raft.clone(), begin, secret, runtime.clone()));
+}
+
+/// Refuses `--no-background-work` for a member of a larger cluster that has a new RPC address. Its
+/// directory is probably a copy, which would take the place of the original.
+pub fn refuse_copy_of_member(
+    config: &Config,
+    raft: &Raft,
+    address: &str,
+) -> Result<(), ServeError> {
+    let mut members = raft.member_addresses();
+    match members.remove(&raft.node_id()) {
+        Some(known) if !config.has_background_work && known != address && !members.is_empty() => {
+            Err(ServeError::new(format!(
+                "this directory belongs to the member at {known}, whose place this node would \
+                 take; run `duet cluster recover` on a copy first, or move the member without \
+                 --no-background-work"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn check_join(raft: Raft, begin: Begin, secret: Secret, runtime: Handle) {

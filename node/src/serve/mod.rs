@@ -123,7 +123,9 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let settings = settings(&config, &dir)?;
     let (tls, files) = (tls.certificates, &settings.files);
     let report = files.report.clone();
+    let address = member.rpc.clone();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
+    begin::refuse_copy_of_member(&config, &raft, &address)?;
     raft_for_tls.get_or_init(|| raft.clone());
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);

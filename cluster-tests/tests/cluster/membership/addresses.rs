@@ -61,6 +61,19 @@ async fn a_follower_and_then_the_leader_come_back_at_other_addresses() {
 }
 
 #[tokio::test]
+async fn a_copy_without_background_work_takes_no_place_in_the_cluster() {
+    let mut cluster = Cluster::start(3).await;
+    let copy = &mut cluster.nodes_mut()[2];
+    copy.kill9();
+    copy.move_away();
+    copy.expect_errors("duet cluster recover");
+    copy.spawn(&["--no-background-work".into()]);
+    assert!(!copy.ends(SETTLE_MAX).await.success());
+    let line = copy.last_log_line();
+    assert!(line.contains("whose place this node would take"), "{line}");
+}
+
+#[tokio::test]
 async fn a_cluster_works_after_all_nodes_have_moved() {
     let mut cluster = Cluster::start(3).await;
     let root = cluster.root().await;

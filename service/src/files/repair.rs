@@ -332,7 +332,7 @@ fn compare(
     let settled = (0..=u8::MAX).filter(|_| from.is_none()).map(Some);
     for directory in settled.chain([None]) {
         for name in directory.map_or_else(|| chunks.recent(), |first| chunks.settled(first))? {
-            let (period, is_needed) = match needed.binary_search_by(|(of, _)| of.cmp(&name)) {
+            let (period, is_needed) = match needed.binary_search_by(|(of, ..)| of.cmp(&name)) {
                 Ok(at) => {
                     is_listed[at] = true;
                     (Some(needed[at].1), true)
@@ -358,20 +358,20 @@ fn compare(
             }
         }
     }
-    for (chunk, is_listed) in needed.into_iter().zip(is_listed) {
-        if !is_listed && !chunks.has(&chunk.0)? {
-            found.missing.push(chunk);
+    for ((name, period, is_lost), is_listed) in needed.into_iter().zip(is_listed) {
+        if !is_listed && !is_lost && !chunks.has(&name)? {
+            found.missing.push((name, period));
         }
     }
     Ok(found)
 }
 
-/// Returns the chunks of the files from a period on, in ascending order, with their periods. Leaves
-/// out the files in a bucket.
+/// Returns the chunks of the files from a period on, in ascending order, each with its period and
+/// true if its file is lost. Leaves out the files in a bucket.
 fn needed_from(
     state: &dyn Read,
     period: UploadPeriod,
-) -> storage::Result<Vec<(ChunkName, UploadPeriod)>> {
+) -> storage::Result<Vec<(ChunkName, UploadPeriod, bool)>> {
     let (mut needed, number) = (Vec::new(), [0; 16]);
     let files = KeyRange {
         start: keys::file(FileId { period, number }),
@@ -381,7 +381,7 @@ fn needed_from(
         let (key, stored) = pair?;
         let (file, (_, record)) = (file_of(&key)?, record(&key, &stored)?);
         if file_copies::complete(state, file)?.is_none() {
-            needed.extend(record.chunk_names().map(|name| (name, file.period)));
+            needed.extend(record.chunk_names().map(|name| (name, file.period, record.lost)));
         }
     }
     needed.sort_unstable();

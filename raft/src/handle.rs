@@ -428,6 +428,15 @@ impl Raft {
         self.replica.members.get(node_id).map(|member| member.rpc)
     }
 
+    /// Same as [`Raft::member_addresses`], but also complete right after the start.
+    pub async fn stored_addresses(&self) -> Result<BTreeMap<NodeId, String>, Stopped> {
+        let addresses = self.replica.core.with_raft_state(|state| {
+            let members = state.membership_state.effective().membership().nodes();
+            members.map(|(id, of)| (*id, of.rpc.clone())).collect()
+        });
+        addresses.await.map_err(|_| Stopped)
+    }
+
     /// Ids and RPC addresses (`host:port`) of all members, voters and learners.
     pub fn member_addresses(&self) -> BTreeMap<NodeId, String> {
         let members = self.replica.members.all().into_iter();

@@ -92,12 +92,13 @@ pub fn warn_of_ignored_join(config: &Config, raft: &Raft, runtime: &Handle) {
 
 /// Refuses `--no-background-work` for a member of a larger cluster that has a new RPC address. Its
 /// directory is probably a copy, which would take the place of the original.
-pub fn refuse_copy_of_member(
+pub async fn refuse_copy_of_member(
     config: &Config,
     raft: &Raft,
     address: &str,
 ) -> Result<(), ServeError> {
-    let mut members = raft.member_addresses();
+    // If consensus has already ended, the caller reports the reason.
+    let mut members = raft.stored_addresses().await.unwrap_or_default();
     match members.remove(&raft.node_id()) {
         Some(known) if !config.has_background_work && known != address && !members.is_empty() => {
             Err(ServeError::new(format!(

@@ -123,9 +123,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let settings = settings(&config, &dir)?;
     let (tls, files) = (tls.certificates, &settings.files);
     let report = files.report.clone();
-    let address = member.rpc.clone();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
-    begin::refuse_copy_of_member(&config, &raft, &address)?;
     raft_for_tls.get_or_init(|| raft.clone());
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);
@@ -315,6 +313,7 @@ async fn start_raft(
     files: &FileSettings,
     runtime: &tokio::runtime::Handle,
 ) -> Result<Raft, ServeError> {
+    let address = member.rpc.clone();
     let mut options = Options::new(
         identity.node_id,
         identity.cluster_id.clone(),
@@ -331,9 +330,10 @@ async fn start_raft(
     options.certificates = certificates;
     options.files_complete_at = Some(files.complete_at.subscribe());
     options.report = files.report.subscribe();
-    Raft::start(options)
-        .await
-        .map_err(|e| ServeError::new(fatal::not_started(&e, identity.node_id)))
+    let raft = Raft::start(options).await;
+    let raft = raft.map_err(|e| ServeError::new(fatal::not_started(&e, identity.node_id)))?;
+    begin::refuse_copy_of_member(config, &raft, &address).await?;
+    Ok(raft)
 }
 
 /// Serves the RPC listener on the Raft runtime until the returned guard is dropped.

@@ -50,7 +50,7 @@ mod tests {
         let builder = tracing_subscriber::fmt().with_env_filter(parse("trace").unwrap());
         tracing::subscriber::with_default(builder.finish(), || {
             assert!(enabled!(target: "service::jobs", Level::DEBUG));
-            assert!(!enabled!(target: "sqlparser::parser", Level::DEBUG));
+            assert!(!enabled!(target: "sqlparser", Level::DEBUG));
             assert!(!enabled!(target: "datafusion_optimizer::utils", Level::WARN));
         });
     }

@@ -208,9 +208,10 @@ fn discarded_results(file: &File, findings: &mut Vec<Finding>) {
     let mut above = "";
     for (number, line) in file.lines().take_while(|(number, _)| *number < end) {
         let statement = line.trim();
-        // `.ok()` discards the error only if nothing uses its result. An assignment uses it, and a
-        // line that begins with a dot continues a statement that may use it.
-        let dropped_ok = statement.ends_with(".ok();") && !statement.contains('=');
+        // `.ok()` discards the error only if nothing uses its result. An assignment or a `return`
+        // uses it, and a line that begins with a dot continues a statement that may use it.
+        let is_used = statement.contains('=') || statement.starts_with("return ");
+        let dropped_ok = statement.ends_with(".ok();") && !is_used;
         let discards =
             statement.starts_with("let _ = ") || (dropped_ok && !statement.starts_with(['.', '}']));
         let reasoned = line.contains("//") || above.trim_start().starts_with("//");

@@ -16,6 +16,8 @@ pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
 /// The setting that, when it is off, fails the statements that policies bind.
 pub const ROW_SECURITY: &str = "row_security";
+/// The setting that, when it is off, lets DataFusion run all queries other than reads by key.
+pub const DIRECT_EXECUTOR: &str = "duet.direct_executor";
 /// The units of a timeout with their milliseconds, from the longest to the shortest.
 const TIME_UNITS: [(&str, u32); 5] = [
     ("d", 86_400_000),
@@ -61,13 +63,14 @@ pub const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// The other settings, which clients can change, with their default values. Only
-/// `duet.copy_in_parts`, [`LOCK_TIMEOUT`], [`ROW_SECURITY`] and [`STATEMENT_TIMEOUT`] have an
-/// effect.
+/// `duet.copy_in_parts`, [`DIRECT_EXECUTOR`], [`LOCK_TIMEOUT`], [`ROW_SECURITY`] and
+/// [`STATEMENT_TIMEOUT`] have an effect.
 pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("application_name", ""),
     ("client_min_messages", "notice"),
     ("default_tablespace", ""),
     ("duet.copy_in_parts", "off"),
+    (DIRECT_EXECUTOR, "on"),
     ("extra_float_digits", "1"),
     ("idle_in_transaction_session_timeout", "0"),
     ("jit", "off"),

@@ -24,6 +24,17 @@ const MICROS_PER_SECOND: i64 = 1_000_000;
 thread_local! {
     static CURRENT: RefCell<TimeZone> = const { RefCell::new(TimeZone::UTC) };
     static HAS_LOCAL_TEXT: Cell<bool> = const { Cell::new(false) };
+    static TIME_READS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Notes that a conversion depends on the present, as that of `'today'` does.
+pub fn count_time_read() {
+    TIME_READS.set(TIME_READS.get() + 1);
+}
+
+/// Returns the number of such conversions on this thread. A plan with one must not be kept.
+pub fn time_reads() -> u64 {
+    TIME_READS.get()
 }
 
 /// The time zone of a session.

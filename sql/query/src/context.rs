@@ -57,6 +57,7 @@ use crate::corrections::grouped_keys::{self, KeyContext};
 use crate::corrections::messages;
 use crate::corrections::rewrite::{arrays, enums, missing_functions, parameters};
 use crate::corrections::windows::marker;
+use crate::direct::binding::Binding;
 use crate::writes::with_tables::WithTables;
 
 /// The data in which a statement finds its tables. An expression over the row of one table has no
@@ -84,6 +85,8 @@ pub struct Source<'a> {
     /// The nested views that led to this query, outermost first. Empty for the statement's own
     /// query.
     pub within: Vec<&'a View>,
+    /// Set if the plan is for all users and values. Its tables then have no rows.
+    pub binding: Option<&'a Binding>,
 }
 
 /// Resolves the names of tables and functions in one statement.
@@ -149,6 +152,7 @@ impl<'a> QueryContext<'a> {
             is_recursive: is_recursive || source.is_recursive,
             has_ctid: false,
             within,
+            binding: source.binding,
         };
         Ok(QueryContext {
             state: self.state,
@@ -184,6 +188,10 @@ impl<'a> QueryContext<'a> {
         self.source
             .as_ref()
             .is_some_and(|source| source.is_recursive)
+    }
+
+    fn binding(&self) -> Option<&Binding> {
+        self.source.as_ref()?.binding
     }
 
     /// Returns true if the statement uses a function whose result depends on the session or the
@@ -290,6 +298,9 @@ impl<'a> QueryContext<'a> {
         let namespace = temporary::resolve(namespace, own).map_err(|e| boxed(e.into()))?;
         // A view could show the rows of the caller, who has another role than the target.
         let is_system = namespace == SYSTEM_NAMESPACE || pg_catalog::is_schema(namespace);
+        if let (true, Some(binding)) = (is_system, source.binding) {
+            return binding.refuse();
+        }
         if is_system && self.session.is_acting && !source.within.is_empty() {
             let message = "permission denied: EXECUTE AS USER cannot read system tables";
             return Err(external(ErrorCode::PermissionDenied, message));
@@ -327,6 +338,9 @@ impl<'a> QueryContext<'a> {
             .sequence(read, namespace, name)
             .map_err(storage_error)?;
         let found = found.filter(|_| source.within.is_empty());
+        if let (Some(_), Some(binding)) = (&found, source.binding) {
+            return binding.refuse();
+        }
         let row =
             found.map(|found| sequence_row::table(read, catalog, self.session, &found.record));
         row.transpose().map_err(boxed)
@@ -364,8 +378,11 @@ impl<'a> QueryContext<'a> {
         }
         let (read, catalog, select) = (&*source.read, source.catalog, &[Privilege::Select]);
         let filter = || (source.policies)(table.id);
-        let access = RowAccess::for_caller(read, catalog, self.session, extended, select, filter);
-        let access = access.map_err(boxed)?;
+        let access = match source.binding {
+            Some(binding) => RowAccess::without_rows(binding.add(extended)),
+            None => RowAccess::for_caller(read, catalog, self.session, extended, select, filter)
+                .map_err(boxed)?,
+        };
         if let Some(view) = &table.view {
             return self.view(table, view);
         }
@@ -522,13 +539,17 @@ impl ContextProvider for QueryContext<'_> {
             None => self.session.types.cloned(),
         };
         let namespaces = self.namespaces().into_iter();
-        Some(Arc::new(TypeNames {
+        let names = TypeNames {
             types,
             namespaces: namespaces.map(str::to_owned).collect(),
             temporary: self.session.temporary_namespace().map(str::to_owned),
             user: self.session.user.to_owned(),
             role: self.session.role,
-        }))
+        };
+        Some(match self.binding() {
+            Some(binding) => binding.types(names),
+            None => Arc::new(names),
+        })
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
@@ -548,7 +569,13 @@ impl ContextProvider for QueryContext<'_> {
         }
         if let Some(function) = session_function(name, self.session, self.entropy) {
             self.depends_on_session.store(true, Ordering::Relaxed);
-            return function.ok().map(Arc::new);
+            return Some(Arc::new(match self.binding() {
+                Some(binding) => binding.of_session(function.ok()?),
+                None => function.ok()?,
+            }));
+        }
+        if let Some(slot) = self.binding().and_then(|binding| binding.param(name)) {
+            return Some(Arc::new(slot));
         }
         if let Some(marker) = parameters::marker(name).or_else(|| marker::function(name)) {
             return Some(Arc::new(marker));
@@ -580,6 +607,9 @@ impl ContextProvider for QueryContext<'_> {
             // missing function, but no client sees this error, because the statement runs again on
             // a thread of its own.
             work::long().ok()?;
+            if let Some(binding) = self.binding() {
+                binding.is_slow.set(true);
+            }
         }
         if function.signature().volatility != Volatility::Immutable {
             self.depends_on_session.store(true, Ordering::Relaxed);

@@ -52,7 +52,10 @@ use crate::corrections::rewrite::numerics::NumericSyntax;
 use crate::corrections::rewrite::{logical_rules, ordering};
 use crate::corrections::syntax::repeated_columns::RepeatedColumns;
 use crate::corrections::syntax::{params, result_names};
+use crate::direct::kept::Kept;
+use crate::direct::program::Program;
 use crate::limits::{QUERY_MERGE_BYTES, RESULT_ROWS_MAX};
+use crate::select::param_type::Described;
 use crate::tables::join_lookups::LookUpJoins;
 use crate::writes::with_tables::WithTables;
 
@@ -69,6 +72,8 @@ pub struct QueryEngine {
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) catalog: Catalog,
     pub(super) keys: Erased<KeyCache>,
+    pub(super) programs: Erased<Kept<Program>>,
+    pub(super) described: Erased<Kept<Described>>,
     pub(super) state: Erased<SessionState>,
     pub(super) memory: Arc<QueryMemory>,
     /// The names that the WITH clause defines in a statement that changes rows.
@@ -100,6 +105,8 @@ impl QueryEngine {
             entropy,
             catalog: Catalog::new(),
             keys: Erased::default(),
+            programs: Erased::default(),
+            described: Erased::default(),
             state: Erased::new(session_state(ordering::rules())),
             memory: Arc::default(),
             with: Erased::default(),
@@ -170,6 +177,8 @@ impl QueryEngine {
         QueryEngine {
             catalog: Catalog::new(),
             keys: Erased::default(),
+            programs: Erased::default(),
+            described: Erased::default(),
             ..self.clone()
         }
     }
@@ -194,10 +203,24 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<Rows> {
         params::check_count(params::highest(query)?, params)?;
-        if let Some(rows) = self.lookup(&read, query, session, params)? {
+        if let Some(rows) = self.few_rows(&read, query, session, params)? {
             return Ok(rows);
         }
         self.query(read, query, session, params).await
+    }
+
+    /// Answers a query that reaches few rows. Returns `None` if DataFusion must run it.
+    pub(super) fn few_rows(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<Option<Rows>> {
+        match self.lookup(read, query, session, params)? {
+            None => self.direct(read, query, session, params),
+            found => Ok(found),
+        }
     }
 
     /// Same as [`QueryEngine::select`], but always uses DataFusion.

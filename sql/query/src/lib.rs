@@ -2,7 +2,8 @@
 //!
 //! - [`engine`] holds DataFusion's state, [`context`] and [`views`] give it the tables of one
 //!   snapshot, and [`planning`] creates the plans.
-//! - [`select`] runs statements that read. [`writes`] serves the planner of those that write.
+//! - [`select`] runs statements that read, and [`direct`] those among them that reach few rows.
+//!   [`writes`] serves the planner of those that write.
 //! - [`tables`] reads stored tables. [`system`] and [`pg_catalog`] contain the tables that describe
 //!   the cluster and its catalog.
 //! - [`corrections`] makes DataFusion answer as PostgreSQL does. [`passes`] lists them in their
@@ -15,6 +16,7 @@
 mod context;
 mod corrections;
 pub mod definitions;
+mod direct;
 mod engine;
 mod formats;
 mod guards;

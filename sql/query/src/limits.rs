@@ -73,3 +73,22 @@ pub const OUTER_ROWS_MAX: usize = 10_000;
 /// Size of the rows that stay, up to which a DELETE of nearly all rows may copy them in a job.
 /// Beyond: it first tries to run as a transaction.
 pub const REMAINDER_MAX_BYTES: usize = 64 << 20;
+
+/// Maximum number of expressions in a query of the direct executor. Beyond this limit and the next
+/// five, DataFusion runs the query.
+pub const DIRECT_EXPRESSIONS_MAX: usize = 1_000;
+/// Maximum size of a parameter of the direct executor.
+pub const DIRECT_PARAM_MAX_BYTES: usize = 16 * KIB;
+/// Maximum number of visible rows that the direct executor reads, and of rows of one of its joins.
+pub const DIRECT_ROWS_MAX: usize = 1_000;
+/// Maximum number of visible rows that it reads from a table that no key narrows.
+pub const DIRECT_TABLE_ROWS_MAX: usize = 200;
+/// Maximum size of all visible rows that it reads, in storage.
+pub const DIRECT_STORED_MAX_BYTES: usize = MIB;
+/// Maximum size of all values that it computes and copies.
+pub const DIRECT_COPIES_MAX_BYTES: usize = 8 * MIB;
+/// Memory for bound queries, and as much for the types of their parameters. Beyond: those that are
+/// rarely used are bound again.
+pub const KEPT_MAX_BYTES: usize = 32 * MIB;
+/// Maximum memory of one bound query. Beyond: it is bound for each execution.
+pub const KEPT_QUERY_MAX_BYTES: usize = MIB;

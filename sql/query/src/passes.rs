@@ -51,8 +51,8 @@ pub struct Logical<'a> {
     pub now: WallTimeUs,
     /// Compiles the constraints of a domain.
     pub compile: Compile<'a>,
-    /// The subqueries that become joins.
-    pub subqueries: Subqueries,
+    /// The subqueries that become joins. `None` for the direct executor, which runs them as loops.
+    pub subqueries: Option<Subqueries>,
     /// True if the query has WITH RECURSIVE.
     pub is_recursive: bool,
 }
@@ -142,10 +142,13 @@ pub const LOGICAL: &[LogicalPass] = &[
     ("LATERAL functions", |plan, _| lateral_functions::plan(plan)),
     ("sorts before expansion", |plan, _| expanded_rows::plan(plan)),
     ("hidden grouping id", |plan, _| grouping_id::hide(plan)),
-    ("subqueries after LIMIT", |plan, _| limited_rows::plan(plan)),
-    ("subqueries as columns", |plan, _| subquery_columns::plan(plan)),
+    ("subqueries after LIMIT", |plan, with| with.for_joins(limited_rows::plan, plan)),
+    ("subqueries as columns", |plan, with| with.for_joins(subquery_columns::plan, plan)),
     ("inherited order", |plan, _| inherited_order::plan(plan)),
-    ("correlated subqueries", |plan, with| correlated::plan(plan, with.subqueries)),
+    ("correlated subqueries", |plan, with| match with.subqueries {
+        Some(subqueries) => correlated::plan(plan, subqueries),
+        None => Ok(plan),
+    }),
     ("computed LIMIT", |plan, _| row_counts::plan(plan)),
     ("operators and casts", |plan, with| rewrite::plan(plan, with.now, with.compile)),
     ("arguments of grouping", |plan, _| grouping_id::match_arguments(plan)),
@@ -153,9 +156,7 @@ pub const LOGICAL: &[LogicalPass] = &[
     ("limit of windows", |plan, _| guards::windows::limit_results(plan)),
     // It determines the final types of columns, because those of a UNION or CASE depend on all
     // branches. So `pg_typeof` comes after it.
-    ("DataFusion's analyzer", |plan, Logical { state, .. }| {
-        state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})
-    }),
+    ("DataFusion's analyzer", |plan, with| with.analyze(plan)),
     ("implicit times", |plan, _| implicit_times::plan(plan)),
     ("pg_typeof", |plan, _| pg_typeof::plan(plan)),
     ("frames of windows", |plan, _| windows::replace::plan(plan)),
@@ -185,6 +186,31 @@ where
     passes.try_fold(plan, |plan, (name, pass)| {
         pass(plan, with).map_err(|error| named(name, error))
     })
+}
+
+impl Logical<'_> {
+    /// Runs a pass that only prepares the joins of subqueries.
+    fn for_joins(
+        &self,
+        pass: fn(LogicalPlan) -> Result<LogicalPlan>,
+        plan: LogicalPlan,
+    ) -> Result<LogicalPlan> {
+        match self.subqueries {
+            Some(_) => pass(plan),
+            None => Ok(plan),
+        }
+    }
+
+    /// Runs DataFusion's analyzer. Its final check refuses the subqueries that it cannot join.
+    fn analyze(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let (analyzer, options) = (self.state.analyzer(), self.state.config_options());
+        match self.subqueries {
+            Some(_) => analyzer.execute_and_check(plan, options, |_, _| {}),
+            None => {
+                (analyzer.rules.iter()).try_fold(plan, |plan, rule| rule.analyze(plan, options))
+            }
+        }
+    }
 }
 
 impl Syntax<'_> {

@@ -27,6 +27,7 @@ use crate::corrections::failure::{Phase, failure};
 use crate::corrections::relations;
 use crate::corrections::rewrite::correlated::{self, Subqueries};
 use crate::corrections::syntax::{ctid, params, refusals, result_names};
+use crate::direct::binding::Binding;
 use crate::passes;
 use crate::plan_visitors::any_operator;
 use crate::select::locked_tables;
@@ -53,7 +54,7 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<PlannedQuery> {
         locked_tables::check(query, &self.state)?;
-        let planned = match self.resolve(read, query, session, params) {
+        let planned = match self.resolve(read, query, session, (params, None)) {
             Ok(plan) => self.with_subqueries(plan, session).await,
             Err(error) => Err(error),
         };
@@ -89,7 +90,7 @@ impl QueryEngine {
             select.projection.extend(items);
             select.from = from.to_vec();
         }
-        let resolved = self.resolve(read, &query, session, params);
+        let resolved = self.resolve(read, &query, session, (params, None));
         match resolved.map_err(|error| failure(error, Phase::Planning)) {
             Err(Failure::Refused(error)) if error.state != SqlState::OutOfMemory => Ok(false),
             resolved => resolved.map(|_| true),
@@ -102,12 +103,41 @@ impl QueryEngine {
         read: &Arc<dyn Snapshot>,
         query: &ast::Query,
         session: &Session<'_>,
-        params: &[Param],
+        (params, binding): (&[Param], Option<&Binding>),
     ) -> DataFusionResult<LogicalPlan> {
         relations::with_result_names(query, |named| {
-            let bound = params::bind(named, params).map_err(external)?;
-            self.logical_plan(read, self.with.attach(bound), session)
+            let bound = match binding {
+                Some(_) => params::with_slots(named, params),
+                None => params::bind(named, params),
+            };
+            let bound = self.with.attach(bound.map_err(external)?);
+            self.logical_plan(read, bound, session, binding)
         })
+    }
+
+    /// Returns the analysed plan of a query for all users and values. It has slots for parameters
+    /// and session functions, and keeps its correlated subqueries.
+    pub(super) fn with_slots(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+        (params, binding): (&[Param], &Binding),
+    ) -> DataFusionResult<LogicalPlan> {
+        let plan = self.resolve(read, query, session, (params, Some(binding)))?;
+        if binding.is_personal() || recursion::is_used(query) {
+            return binding.refuse();
+        }
+        let with = passes::Logical {
+            state: &self.state,
+            now: session.now,
+            // The constraints of a domain can use the session.
+            compile: &|_: &Domain| Err(SqlState::Unsupported.invalid("keeping this cast")),
+            subqueries: None,
+            is_recursive: false,
+        };
+        let plan = passes::run(passes::LOGICAL, plan, &with)?;
+        expansion::check(&plan).map(|()| plan)
     }
 
     /// Completes a plan. If that fails, and a subquery may be the reason, completes it again with
@@ -145,7 +175,7 @@ impl QueryEngine {
                 state: &self.state,
                 now: session.now,
                 compile: &|domain: &Domain| planner.constraints(domain),
-                subqueries,
+                subqueries: Some(subqueries),
                 is_recursive: any_operator(&plan, &|node| {
                     matches!(node, LogicalPlan::RecursiveQuery(_))
                 })?,
@@ -163,6 +193,7 @@ impl QueryEngine {
         read: &Arc<dyn Snapshot>,
         mut bound: ast::Query,
         session: &Session<'_>,
+        binding: Option<&Binding>,
     ) -> DataFusionResult<LogicalPlan> {
         let keys = |table: &Arc<Table>| self.keys_of(table, session);
         let policies = RefCell::new(self.policies(read, session));
@@ -179,6 +210,7 @@ impl QueryEngine {
                 is_recursive,
                 has_ctid,
                 within: Vec::new(),
+                binding,
             };
             QueryContext::new(&self.state, session, &self.entropy, Some(source))
         };
@@ -223,6 +255,7 @@ impl QueryEngine {
             is_recursive: false,
             has_ctid: false,
             within: Vec::new(),
+            binding: None,
         };
         let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
         let needs_key = context.needs_key(view, table);

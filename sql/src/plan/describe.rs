@@ -327,6 +327,9 @@ impl Planner {
         if let Some(columns) = columns? {
             return Ok(columns);
         }
+        if let Some(columns) = self.engine.direct_columns(read, query, session, &samples)? {
+            return Ok(columns);
+        }
         let typed = params::with_array_casts(query, |at| found.element_of(at));
         let query = typed.as_ref().unwrap_or(query);
         let columns = |samples: Vec<Param>| {

@@ -171,19 +171,34 @@ pub fn is_quick(name: &str) -> bool {
     matches!(
         name,
         postgres::MINUS
+            | "$json_array"
+            | "$json_of_list"
+            | "$jsonb_of_list"
             | "abs"
             | "btrim"
             | "ceil"
             | "char_length"
             | "coalesce"
+            | "concat"
+            | "date_trunc"
             | "floor"
             | "greatest"
+            | "json_build_array"
+            | "json_build_object"
+            | "jsonb_build_array"
+            | "jsonb_build_object"
             | "least"
+            | "left"
             | "length"
             | "lower"
             | "nullif"
             | "octet_length"
+            | "right"
             | "round"
+            | "row_to_json"
+            | "substr"
+            | "to_json"
+            | "to_jsonb"
             | "trim"
             | "upper"
     )
@@ -197,6 +212,12 @@ pub fn constant(name: &str, data_type: DataType, value: &Value) -> Result<Scalar
         value: convert::to_scalar(data_type, value)?,
         signature: Signature::nullary(Volatility::Stable),
     }))
+}
+
+/// Returns the type and the value of a function that [`constant`] has created.
+pub fn constant_of(function: &ScalarUDF) -> Option<(Field, &ScalarValue)> {
+    let of = function.inner().downcast_ref::<SessionConstant>()?;
+    Some((convert::field(&of.name, of.data_type, true), &of.value))
 }
 
 /// A function without arguments that has the same value throughout a statement.

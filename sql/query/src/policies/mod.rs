@@ -94,13 +94,18 @@ impl QueryEngine {
         session: &Session<'_>,
         table: &Arc<Table>,
     ) -> Result<RowAccess> {
-        let filter = || self.policies(read, session).for_query(table.id);
-        let (table, select) = (Arc::clone(table), &[Privilege::Select]);
-        RowAccess::for_caller(&**read, &self.catalog, session, table, select, filter)
+        self.policies(read, session).open(table)
     }
 }
 
 impl Policies<'_> {
+    /// Implements [`QueryEngine::selectable`]. The tables of one query share their sets.
+    pub(crate) fn open(&mut self, table: &Arc<Table>) -> Result<RowAccess> {
+        let (read, catalog, session) = (&**self.read, &self.engine.catalog, self.session);
+        let (filter, select) = (|| self.for_query(table.id), &[Privilege::Select]);
+        RowAccess::for_caller(read, catalog, session, Arc::clone(table), select, filter)
+    }
+
     /// Checks a condition for a policy of this table. Reads no rows.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ use sqlparser::ast::{
 };
 use storage::keys::encoding::put_value;
 use types::Result;
+use types::enum_type::EnumType;
 use types::schema::{Column, Table, TextLength};
 use types::value::{DataType, Value};
 
@@ -76,18 +77,9 @@ impl<'a> Condition<'a> {
         })
     }
 
-    /// Returns the condition `column = value`, or None if only the planner can compare them.
-    pub fn equal(table: &'a Table, column: &'a Column, value: Value) -> Option<Condition<'a>> {
-        let values = match value {
-            Value::Null => Vec::new(),
-            value => vec![of_column(column, value)?],
-        };
-        Condition::new(table, column, Operator::Eq, values)
-    }
-
-    /// Returns true if the condition allows only one value.
-    pub fn has_one_value(&self) -> bool {
-        self.listed_keys().is_some_and(|keys| keys.len() == 1)
+    /// Returns true if the condition lists the values that it allows.
+    pub fn is_list(&self) -> bool {
+        self.listed_keys().is_some()
     }
 
     /// Returns true if the condition is true for this value of the column.
@@ -398,18 +390,36 @@ fn is_char(column: &Column) -> bool {
 /// Converts a value to the type of the column. Returns None if the conversion could change the
 /// result of a comparison, or if the value is too large.
 fn of_column(column: &Column, value: Value) -> Option<Value> {
-    if value.text_bytes() > VALUE_MAX_BYTES {
-        return None;
-    }
-    match (value, &column.enum_type) {
-        _ if column.is_enum_array() => None,
-        (Value::Text(label), Some(of)) => of.labelled(&label).cloned().map(Value::Enum),
-        (Value::Text(text), None) if is_char(column) => {
-            Some(Value::Text(text.trim_end_matches(' ').to_owned()))
+    let to = Compared {
+        data_type: column.data_type,
+        enum_type: column.enum_type.as_deref(),
+        is_char: is_char(column),
+    };
+    to.convert(value).filter(|_| !column.is_enum_array())
+}
+
+/// The type of the operand that a constant is compared with.
+pub struct Compared<'a> {
+    pub data_type: DataType,
+    pub enum_type: Option<&'a EnumType>,
+    pub is_char: bool,
+}
+
+impl Compared<'_> {
+    /// Converts a constant to this type; see [`of_column`].
+    pub fn convert(&self, value: Value) -> Option<Value> {
+        if value.text_bytes() > VALUE_MAX_BYTES {
+            return None;
         }
-        (Value::SmallInt(value), _) => exact_value(Value::BigInt(value.into()), column.data_type),
-        (Value::Int(value), _) => exact_value(Value::BigInt(value.into()), column.data_type),
-        (value, _) => exact_value(value, column.data_type),
+        match (value, self.enum_type) {
+            (Value::Text(label), Some(of)) => of.labelled(&label).cloned().map(Value::Enum),
+            (Value::Text(text), None) if self.is_char => {
+                Some(Value::Text(text.trim_end_matches(' ').to_owned()))
+            }
+            (Value::SmallInt(value), _) => exact_value(Value::BigInt(value.into()), self.data_type),
+            (Value::Int(value), _) => exact_value(Value::BigInt(value.into()), self.data_type),
+            (value, _) => exact_value(value, self.data_type),
+        }
     }
 }
 

@@ -15,26 +15,14 @@ use storage::Snapshot;
 use types::schema::Table;
 use types::value::DataType;
 
+use super::param_type::{Described, ParamType};
 use crate::context::{QueryContext, Source};
 use crate::corrections::failure::{Phase, failure};
 use crate::corrections::relations;
 use crate::corrections::syntax::{ctid, param_uses, params, result_names};
+use crate::direct::binding::Binding;
 use crate::engine::QueryEngine;
 use crate::guards::recursion;
-
-/// The type of a parameter.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ParamType {
-    /// Duet's type.
-    pub data_type: DataType,
-    /// True if the parameter is an object id, which is a BIGINT for Duet and a type of its own for
-    /// PostgreSQL's drivers.
-    pub is_oid: bool,
-    /// Object id of the type, if it is an enum type.
-    pub enum_oid: Option<u32>,
-    /// True if the parameter is an array of such values.
-    pub is_array: bool,
-}
 
 impl ParamType {
     fn plain(data_type: DataType) -> ParamType {
@@ -97,11 +85,36 @@ impl QueryEngine {
         query: &ast::Query,
         session: &Session<'_>,
     ) -> Result<Vec<Option<ParamType>>> {
-        let mut types = vec![None; params::highest(query)?];
-        if types.is_empty() {
-            return Ok(types);
+        if params::highest(query)? == 0 {
+            return Ok(Vec::new());
+        }
+        let describe = |read: &Arc<dyn Snapshot>, nobody: &Session<'_>| {
+            let binding = Binding::default();
+            let types = self.find_types(read, query, nobody, Some(&binding)).ok()?;
+            let tables = binding.tables.take();
+            (!binding.is_personal()).then_some(Described { types, tables })
+        };
+        let state = (read, &self.catalog);
+        if self.may_keep(query, session)?
+            && let Some(kept) = self
+                .described
+                .get(state, (query, &[]), session, &describe)?
+            && self.may_select(read, session, &kept.tables)?
+        {
+            return Ok(kept.types.clone());
         }
         work::long()?;
+        self.find_types(read, query, session, None)
+    }
+
+    fn find_types(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+        binding: Option<&Binding>,
+    ) -> Result<Vec<Option<ParamType>>> {
+        let mut types = vec![None; params::highest(query)?];
         let mut named = query.clone();
         result_names::assign(&mut named, true)?;
         let mut named = self.with.attach(named);
@@ -116,6 +129,7 @@ impl QueryEngine {
             is_recursive: recursion::is_used(&named),
             has_ctid: ctid::is_used(&named),
             within: Vec::new(),
+            binding,
         };
         let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
         if let Some(names) = context.get_type_planner() {

@@ -175,7 +175,7 @@ fn of_query(query: &ast::Query) -> Option<Parsed> {
         items => Some(items.iter().map(name).collect::<Option<_>>()?),
     };
     Some(Parsed {
-        table: QualifiedName::of(plain.relations[0].name)?,
+        table: QualifiedName::of(plain.name)?,
         columns,
         condition: select.selection.clone(),
     })

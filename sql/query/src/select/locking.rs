@@ -62,7 +62,7 @@ impl QueryEngine {
         let engine = self.with_locked(tables.iter().map(|locked| locked.table.id).collect());
         loop {
             let extended = extended(query, &tables, window.map(|_| most));
-            let mut rows = match engine.lookup(read, &extended, session, params)? {
+            let mut rows = match engine.few_rows(read, &extended, session, params)? {
                 Some(rows) => rows,
                 None => {
                     let read = Arc::clone(read);

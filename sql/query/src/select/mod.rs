@@ -1,7 +1,7 @@
 //! Runs statements that read.
 //!
-//! [`lookup`] answers a simple SELECT of few rows without DataFusion, and [`live`] tests single
-//! rows for subscriptions. [`running`] and [`streamed`] run all other queries.
+//! [`lookup`] answers a read by key without a plan, and [`live`] tests single rows for
+//! subscriptions. [`running`] and [`streamed`] run the queries that [`crate::direct`] does not.
 
 pub mod conditions;
 mod describe;
@@ -13,9 +13,8 @@ pub mod live_sets;
 pub mod locked_tables;
 mod locking;
 mod lookup;
-mod matches;
 pub mod new_tables;
-mod plain_joins;
+pub mod param_type;
 mod plain_select;
 mod running;
 pub mod streamed;

@@ -51,7 +51,7 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<RowStream> {
         params::check_count(params::highest(query)?, params)?;
-        if let Some(rows) = self.lookup(&read, query, session, params)? {
+        if let Some(rows) = self.few_rows(&read, query, session, params)? {
             return RowStream::of(&rows);
         }
         work::long()?;

@@ -162,7 +162,7 @@ fn extremes(node: &LogicalPlan, all: &Aggregate) -> Result<Option<LogicalPlan>> 
 }
 
 /// Returns the order in which the first row decides the result of an aggregate function.
-fn deciding_order(call: &Expr) -> Option<Vec<Term>> {
+pub fn deciding_order(call: &Expr) -> Option<Vec<Term>> {
     let call = match call {
         Expr::Alias(alias) => return deciding_order(&alias.expr),
         Expr::AggregateFunction(call) if call.params.filter.is_none() => call,

@@ -53,6 +53,11 @@ impl StoredTable {
         &self.table
     }
 
+    /// Returns the definitions of the table and of its keys.
+    pub fn definitions(&self) -> (Arc<Table>, Arc<TableKeys>) {
+        (Arc::clone(&self.table), Arc::clone(&self.keys))
+    }
+
     /// Returns a provider whose scans read these rows.
     pub(super) fn with_source(&self, source: Source) -> StoredTable {
         StoredTable {

@@ -76,7 +76,8 @@ pub fn few_row_ranges(
     filters: &[Expr],
     most: usize,
 ) -> Result<Option<RowRanges>> {
-    Search::new(read, access, keys, filters)?.rows(most)
+    let restricted = keys.restricted(read);
+    Search::new(read, access, restricted.as_ref().unwrap_or(keys), filters)?.rows(most)
 }
 
 /// Returns the filters, followed by those that the policies imply.

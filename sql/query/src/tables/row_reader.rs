@@ -68,6 +68,16 @@ impl RowAccess {
         RowAccess::for_system(SystemReason::Schedule, Arc::clone(table), None)
     }
 
+    /// Names a table in a plan that is never run. No row is visible.
+    pub(crate) fn without_rows(table: Arc<Table>) -> RowAccess {
+        RowAccess {
+            filter: Some(RowFilter::any(&table, Vec::new())),
+            table,
+            owner: None,
+            reason: None,
+        }
+    }
+
     /// Opens the rows that belong to the result of a policy's subquery.
     pub(crate) fn of_set(set: &PolicySet, session: &Session<'_>) -> RowAccess {
         let table = Arc::clone(&set.table.record);

@@ -251,10 +251,21 @@ impl Database {
         sql: &str,
         params: &[Value],
     ) -> Result<Rows, Error> {
-        let query = query(sql);
-        run(self
-            .engine
-            .select(self.snapshot(), &query, session, &Param::all(params)))
+        let (query, params, read) = (query(sql), Param::all(params), self.snapshot());
+        let direct = || self.engine.direct(&read, &query, session, &params);
+        let found = run(self.engine.select(Arc::clone(&read), &query, session, &params))?;
+        if !direct().is_ok_and(|rows| rows.is_some()) {
+            return Ok(found);
+        }
+        // The tables of tests are small, so nothing else would run these queries in DataFusion.
+        let planned = run(self.engine.query(read, &query, session, &params));
+        let sorted = |rows: &Rows| {
+            let mut texts = Vec::from_iter(rows.rows.iter().map(|row| format!("{row:?}")));
+            texts.sort();
+            (rows.columns.clone(), texts)
+        };
+        assert_eq!(Ok(sorted(&found)), planned.as_ref().map(sorted), "{sql}");
+        Ok(found)
     }
 
     /// Same as [`Database::select`], but always uses DataFusion.

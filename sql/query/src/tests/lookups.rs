@@ -1,4 +1,4 @@
-//! Lookups return the same results as DataFusion.
+//! Lookups and the direct executor return the same results as DataFusion.
 
 use sql_catalog::answer::Rows;
 use sql_catalog::session::Param;
@@ -16,7 +16,7 @@ fn lookup(database: &Database, sql: &str, params: &[Value]) -> Option<Rows> {
     let (snapshot, parsed) = (database.snapshot(), query(sql));
     let found = database
         .engine
-        .lookup(&snapshot, &parsed, &alice(), &Param::all(params));
+        .few_rows(&snapshot, &parsed, &alice(), &Param::all(params));
     found.unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
@@ -35,7 +35,7 @@ fn check(database: &Database, sql: &str, params: &[Value], direct: bool) {
 #[test]
 fn the_columns_of_a_lookup_are_known_without_datafusion() {
     let (database, ..) = chat();
-    let sql = "SELECT id, msg AS said FROM messages";
+    let sql = "SELECT id, msg AS said FROM messages WHERE id = 1";
     let (snapshot, parsed) = (database.snapshot(), query(sql));
     let columns = || {
         let engine = &database.engine;
@@ -152,8 +152,7 @@ fn lookups_and_datafusion_return_the_same_results() {
         ),
         ("SELECT * FROM messages WHERE id = 1 LIMIT 0", vec![], true),
         ("SELECT count(*) FROM messages WHERE id = 1", vec![], true),
-        // Queries that require DataFusion.
-        ("SELECT * FROM pairs WHERE a = 'x' OR b = 1", vec![], false),
+        ("SELECT * FROM pairs WHERE a = 'x' OR b = 1", vec![], true),
         (
             "SELECT * FROM pairs WHERE b = 99999999999 AND a = 'x'",
             vec![],
@@ -166,12 +165,12 @@ fn lookups_and_datafusion_return_the_same_results() {
         (
             "SELECT DISTINCT * FROM messages WHERE id = 1",
             vec![],
-            false,
+            true,
         ),
         (
             "SELECT id, id + 1 FROM messages WHERE id = 1",
             vec![],
-            false,
+            true,
         ),
         (
             "SELECT id FROM messages m WHERE messages.id = 1",
@@ -281,7 +280,6 @@ fn small_queries_and_datafusion_return_the_same_results() {
         "SELECT id AS due FROM tasks ORDER BY due",
         "SELECT id FROM tasks ORDER BY 1 DESC",
         "SELECT id FROM tasks ORDER BY id + 1",
-        "SELECT id FROM tasks WHERE person = 1 LIMIT -1",
         "SELECT id FROM tasks WHERE title = 5::TEXT",
         "SELECT id FROM tasks WHERE id NOT IN (1, 2)",
         "SELECT count(id) FROM tasks",
@@ -289,8 +287,9 @@ fn small_queries_and_datafusion_return_the_same_results() {
         "SELECT 2 FROM tasks",
         "SELECT person FROM tasks GROUP BY person ORDER BY person",
     ] {
-        check(&database, sql, &[], false);
+        check(&database, sql, &[], true);
     }
+    check(&database, "SELECT id FROM tasks LIMIT -1", &[], false);
 }
 
 #[test]
@@ -298,13 +297,14 @@ fn queries_of_many_rows_need_datafusion() {
     let database = Database::new();
     let id = column(1, "id", DataType::Int);
     let table = database.table(5, "many", TableKind::Shared, vec![id]);
-    for id in 0..1_000 {
+    for id in 0..1_001 {
         database.insert(&table, None, &[Value::Int(id)]);
     }
     for (sql, direct) in [
         ("SELECT id FROM many WHERE id < 100", true),
         ("SELECT id FROM many ORDER BY id DESC LIMIT 100", true),
-        ("SELECT id FROM many WHERE id < 300", false),
+        ("SELECT id FROM many WHERE id < 300", true),
+        ("SELECT id FROM many WHERE id >= 0", false),
         ("SELECT count(*) FROM many", false),
     ] {
         check(&database, sql, &[], direct);
@@ -364,8 +364,7 @@ fn conditions_on_all_types_have_the_same_results() {
             let condition = format!("{} {comparison}", column.name);
             let sql = format!("SELECT id FROM kinds WHERE id IN (0, 1, 2, 3) AND {condition}");
             if let Some(found) = lookup(&database, &sql, params) {
-                let slow = database.select_with_datafusion(&sql, params);
-                assert_eq!(Ok(found), slow, "{sql} {params:?}");
+                assert_eq!(Ok(found), database.select(&sql, params), "{sql} {params:?}");
                 compared += 1;
             }
         }
@@ -376,15 +375,13 @@ fn conditions_on_all_types_have_the_same_results() {
 #[test]
 fn queries_with_many_or_large_values_need_datafusion() {
     let database = tasks();
-    let ids = Value::Array((0..300).map(Value::BigInt).collect());
+    let ids = Value::Array((0..3_000).map(Value::BigInt).collect());
     let long = text(&"t".repeat(2_000));
-    let conditions = ["id >= 0"; 40].join(" AND ");
-    let terms = ["id"; 6].join(", ");
+    let conditions = ["id >= 0"; 350].join(" AND ");
     for (rest, params) in [
         ("WHERE id = ANY ($1)".to_owned(), vec![ids]),
         ("WHERE title = $1".to_owned(), vec![long]),
         (format!("WHERE {conditions}"), vec![]),
-        (format!("ORDER BY {terms}"), vec![]),
     ] {
         let sql = format!("SELECT id FROM tasks {rest}");
         check(&database, &sql, &params, false);
@@ -453,10 +450,10 @@ fn joins_by_primary_keys_and_datafusion_return_the_same_results() {
         ),
         ("id, name", inner, "ORDER BY age DESC, id", true),
         ("count(*)", inner, "WHERE id = 1", true),
-        ("id, name", inner, "", false),
-        ("id, name", inner, "WHERE age = 30 ORDER BY id", false),
-        ("id, name", left, "AND id = 2 WHERE id = 1", false),
-        ("*", inner, "WHERE id = 1", false),
+        ("id, name", inner, "ORDER BY id", true),
+        ("id, name", inner, "WHERE age = 30 ORDER BY id", true),
+        ("id, name", left, "AND id = 2 WHERE id = 1", true),
+        ("*", inner, "WHERE id = 1", true),
         (
             "m.id",
             "messages m JOIN authors a ON a.name = m.id",

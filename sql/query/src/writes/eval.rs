@@ -255,7 +255,7 @@ impl Calculation {
 }
 
 /// Returns the number of operators and functions in an expression.
-fn operations(expr: &Arc<dyn PhysicalExpr>) -> usize {
+pub fn operations(expr: &Arc<dyn PhysicalExpr>) -> usize {
     let parts = expr.children();
     usize::from(!parts.is_empty()) + parts.into_iter().map(operations).sum::<usize>()
 }

@@ -396,6 +396,16 @@ impl Database {
         (expectations, commands)
     }
 
+    /// Returns the state that a transaction sees after these statements.
+    pub fn state_after(&self, who: &str, text: &str) -> Arc<dyn Snapshot> {
+        let mut open = Open::new(self.storage.snapshot());
+        for statement in sql_syntax::parse(text).expect(text) {
+            let plan = self.plan_on(Arc::clone(&open.state), who, &statement, &[], true);
+            open.push(plan.expect(text));
+        }
+        open.state
+    }
+
     /// Plans a statement on the given state.
     pub fn plan_on(
         &self,

@@ -1,6 +1,7 @@
 //! Plans statements and applies the plans to the in-memory engine.
 
 mod describe;
+mod executors;
 mod expected;
 mod expiry;
 mod files;

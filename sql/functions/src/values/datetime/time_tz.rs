@@ -89,6 +89,7 @@ pub fn in_zone(time: TimeTz, zone: Zone) -> Option<Value> {
 }
 
 fn now() -> Option<WallTimeUs> {
+    time_zone::count_time_read();
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.ok()?.as_micros()).ok()
 }

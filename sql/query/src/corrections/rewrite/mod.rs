@@ -46,6 +46,7 @@
 //! - [`shared_rows`] computes the outer rows of a correlated subquery once if they are volatile.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`inferred_params`] finds the types of parameters while a statement is described.
+//! - [`slots`] stand for parameters in a plan that is kept.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 
@@ -110,6 +111,7 @@ mod row_keys;
 mod rows;
 mod set_operations;
 pub mod shared_rows;
+pub mod slots;
 pub mod subquery_columns;
 mod subscripts;
 mod table_rows;
@@ -206,7 +208,9 @@ pub fn expr(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr>
 
 fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Transformed<Expr>> {
     records::check_passed(&expr, schema)?;
-    whole_literals::typed(parameters::typed(expr, schema)?)?.transform_up(|expr| match expr {
+    let mut expr = whole_literals::typed(parameters::typed(expr, schema)?)?;
+    slots::alone(&mut expr);
+    expr.transform_up(|expr| match slots::settle(expr, schema) {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             rewrite_binary(*left, op, *right, schema)
         }
@@ -246,12 +250,14 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             let call = rewrite_window(*call, schema)?;
             Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
         }
-        Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
+        expr @ Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
         Expr::AggregateFunction(call) => {
             let call = rewrite_aggregate(call, schema)?;
             Ok(Transformed::yes(Expr::AggregateFunction(call)))
         }
-        Expr::IsNull(_) | Expr::IsNotNull(_) => Ok(composite_syntax::null_test(expr, schema)),
+        expr @ (Expr::IsNull(_) | Expr::IsNotNull(_)) => {
+            Ok(composite_syntax::null_test(expr, schema))
+        }
         Expr::Cast(Cast { expr, field }) if has_row_type(field.data_type()) => {
             composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
         }

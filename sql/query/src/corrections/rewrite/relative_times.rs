@@ -6,6 +6,7 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Between, BinaryExpr, Cast, InList, TryCast};
 use datafusion::logical_expr::{Expr, Operator, lit};
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::time_zone;
 use sql_functions::values::{convert, datetime};
 use types::cell::to_text;
 use types::ids::WallTimeUs;
@@ -72,6 +73,7 @@ fn resolve(expr: &mut Expr, to: Option<DataType>, now: WallTimeUs) -> bool {
     match datetime::resolved(Value::Text(text.to_owned()), to, now) {
         Value::Text(_) => false,
         time => {
+            time_zone::count_time_read();
             *expr = lit(to_text(&time));
             true
         }

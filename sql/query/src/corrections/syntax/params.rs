@@ -29,6 +29,9 @@ pub use sql_syntax::statement::param_number as number;
 /// Name of the function that marks a parameter. It cannot collide with another function, because
 /// unquoted names do not begin with `$`.
 pub const MARKER: &str = "$parameter";
+/// The beginning of the name of a [slot](crate::corrections::rewrite::slots). The position of its
+/// parameter follows.
+pub const SLOT: &str = "$slot";
 
 /// Returns `statement` with the values of its parameters.
 ///
@@ -37,9 +40,26 @@ pub const MARKER: &str = "$parameter";
 /// [`PARAM_USES_MAX_BYTES`]. `INVALID_SQL` if the statement calls a function that only rewritten
 /// statements may call.
 pub fn bind<T: Visit + VisitMut + Clone>(statement: &T, params: &[Param]) -> Result<T> {
+    replace(statement, params, false)
+}
+
+/// Same as [`bind`], but with slots for the parameters that are not NULL.
+///
+/// # Errors
+/// Those of [`bind`], and if a parameter is in a place that needs a literal.
+pub fn with_slots(query: &Query, params: &[Param]) -> Result<Query> {
+    replace(query, params, true)
+}
+
+fn replace<T: Visit + VisitMut + Clone>(
+    statement: &T,
+    params: &[Param],
+    has_slots: bool,
+) -> Result<T> {
     let mut bound = with_declared(statement, params)?;
     let mut binder = Binder {
         params,
+        has_slots,
         uses: count_uses(statement),
         used_bytes: 0,
     };
@@ -223,6 +243,8 @@ impl Visitor for Search {
 
 struct Binder<'a> {
     params: &'a [Param],
+    /// True if the result must not depend on more than the kinds of the values.
+    has_slots: bool,
     /// Number of uses of each parameter, by its name.
     uses: BTreeMap<String, usize>,
     /// Size of the values that have replaced parameters so far, in bytes.
@@ -241,6 +263,10 @@ impl VisitorMut for Binder<'_> {
         self.type_texts(number_arguments::of_expr(expr));
         if let Expr::BinaryOp { left, op, .. } = expr {
             type_json_operand(left, op);
+        }
+        let param = position(expr).and_then(|at| Some((at, self.params.get(at)?)));
+        if let Some((at, _)) = param.filter(|(_, of)| self.has_slots && !of.value.is_null()) {
+            *expr = call(&format!("{SLOT}{at}"), Vec::new());
         }
         let Expr::Value(place) = expr else {
             return ControlFlow::Continue(());
@@ -341,6 +367,9 @@ impl<'a> Binder<'a> {
         match &place.value {
             Literal::Placeholder(name) => {
                 let value = self.value(name)?;
+                if self.has_slots && !value.is_null() {
+                    return Err(SqlState::Unsupported.invalid(format!("a slot for {name}")));
+                }
                 self.used_bytes += value.text_bytes();
                 if self.used_bytes > PARAM_USES_MAX_BYTES {
                     let message = format!(

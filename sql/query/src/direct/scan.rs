@@ -1,0 +1,326 @@
+//! Reads the rows of a table for the values of one outer row, by the same keys as DataFusion's
+//! scans: see [`crate::tables::ranges`] and [`crate::tables::index_order`].
+
+use std::cell::Cell;
+
+use datafusion::arrow::array::Array;
+use datafusion::arrow::datatypes::DataType as ArrowType;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use sql_catalog::work;
+use sql_functions::postgres::external;
+use sql_functions::values::convert::{self, ColumnBuilder};
+use sql_functions::values::lists;
+use storage::keys::encoding;
+use storage::{Direction, Pair, Snapshot};
+use types::schema::Table;
+use types::value::Value;
+
+use super::batch::{Batch, Frame};
+use super::columns::give_up;
+use super::join_order::{membership, uncast};
+use super::program::{Id, Scan};
+use crate::corrections::failure::{boxed, storage_error};
+use crate::guards::constants::compares;
+use crate::limits::{DIRECT_ROWS_MAX, DIRECT_STORED_MAX_BYTES, DIRECT_TABLE_ROWS_MAX};
+use crate::tables::feed::{Feed, Places};
+use crate::tables::index_order::Ordered;
+use crate::tables::keys::TableKeys;
+use crate::tables::ranges;
+use crate::tables::row_reader::RowReader;
+
+/// Steps for finding the ranges of a scan.
+const SEARCH_STEPS: usize = 8;
+
+/// The visible rows that all scans of an execution have read.
+#[derive(Default)]
+pub struct Totals {
+    rows: Cell<usize>,
+    bytes: Cell<usize>,
+}
+
+/// Receives some of the first rows of a table, and returns how many rows of the result they yield.
+pub type Consume<'c> = &'c mut dyn FnMut(&mut Frame<'_>, Batch) -> Result<usize>;
+
+/// Collects the rows of one scan.
+pub struct Cursor<'a> {
+    read: &'a dyn Snapshot,
+    scan: &'a Scan,
+    reader: &'a RowReader,
+    /// The positions of the scan's columns in the table.
+    positions: &'a [usize],
+    totals: &'a Totals,
+    builders: Vec<ColumnBuilder>,
+    values: Vec<Value>,
+    /// Number of rows in the builders.
+    pub rows: usize,
+    /// Number of rows that it may still read for the current outer row.
+    left: usize,
+}
+
+impl<'a> Cursor<'a> {
+    pub fn new(
+        (read, totals): (&'a dyn Snapshot, &'a Totals),
+        scan: &'a Scan,
+        (reader, positions): (&'a RowReader, &'a [usize]),
+    ) -> Cursor<'a> {
+        Cursor {
+            read,
+            scan,
+            reader,
+            positions,
+            totals,
+            builders: Vec::new(),
+            values: vec![Value::Null; reader.access.table().columns.len()],
+            rows: 0,
+            left: 0,
+        }
+    }
+
+    /// Adds all rows that the values in a row of the batch may find.
+    pub fn add_all(&mut self, frame: &Frame<'_>, batch: &Batch, row: usize) -> Result<()> {
+        self.begin();
+        if let Some(ids) = &self.scan.row_key {
+            return self.add_by_key(ids, frame, batch, row);
+        }
+        match self.filters(frame, batch, row)? {
+            Some(filters) => self.add_found(&filters),
+            None => Ok(()),
+        }
+    }
+
+    /// Passes rows to `consume` until they contain the first `limit` rows of the result. Returns
+    /// true if it has got them in their order.
+    pub fn first_rows(
+        &mut self,
+        frame: &mut Frame<'_>,
+        limit: usize,
+        consume: Consume<'_>,
+    ) -> Result<bool> {
+        self.begin();
+        let (read, scan, access) = (self.read, self.scan, &self.reader.access);
+        let (Some(order), Some(filters)) = (&scan.order, self.filters(frame, &Batch::one(), 0)?)
+        else {
+            return Ok(true);
+        };
+        let restricted = scan.keys.restricted(read);
+        let keys: &TableKeys = restricted.as_ref().unwrap_or(&scan.keys);
+        let ordered = Ordered::new(access, keys, &filters, order).map_err(boxed)?;
+        let mut found = 0;
+        if let Some(path) = ordered
+            .as_ref()
+            .and_then(|of| of.only_path(&filters, limit))
+        {
+            let (mut pairs, mut done) = (access.scan(read, &path.ranges, path.direction), 0);
+            let mut has_ended = false;
+            while found < limit && !has_ended {
+                let count = (limit - found).max(done / 2);
+                while self.rows < count && !has_ended {
+                    match pairs.next() {
+                        Some(pair) => self.add(&pair.map_err(storage_error)?)?,
+                        None => has_ended = true,
+                    }
+                }
+                done += self.rows;
+                let rows = self.finish(frame)?;
+                found += consume(frame, rows)?;
+            }
+            return Ok(true);
+        }
+        let Some(mut feed) = ordered.and_then(|of| Feed::new(read, access, of)) else {
+            self.add_found(&filters)?;
+            let rows = self.finish(frame)?;
+            return consume(frame, rows).map(|_| false);
+        };
+        let places = Places::new(read, access, order).map_err(boxed)?;
+        while found < limit && !feed.has_ended() {
+            let rows = feed.next_rows(read, &places, found, limit.min(self.left + found + 1));
+            for row in rows.map_err(boxed)? {
+                self.add(&row.into_pair(read, access.table()).map_err(storage_error)?)?;
+            }
+            let rows = self.finish(frame)?;
+            found += consume(frame, rows)?;
+        }
+        Ok(false)
+    }
+
+    /// Returns the rows that have been added since the last call.
+    pub fn finish(&mut self, frame: &Frame<'_>) -> Result<Batch> {
+        let builders = std::mem::take(&mut self.builders).into_iter();
+        let column = |(builder, id): (ColumnBuilder, &Id)| {
+            Ok((
+                *id,
+                lists::with_enum_values(builder.finish(), &frame.fields[*id])?,
+            ))
+        };
+        Ok(Batch {
+            columns: builders
+                .zip(&self.scan.columns)
+                .map(column)
+                .collect::<Result<_>>()?,
+            rows: std::mem::take(&mut self.rows),
+        })
+    }
+
+    fn begin(&mut self) {
+        self.left = DIRECT_ROWS_MAX.saturating_sub(self.totals.rows.get());
+        if !self.scan.is_keyed {
+            self.left = self.left.min(DIRECT_TABLE_ROWS_MAX);
+        }
+    }
+
+    fn add_by_key(
+        &mut self,
+        ids: &[Id],
+        frame: &Frame<'_>,
+        batch: &Batch,
+        row: usize,
+    ) -> Result<()> {
+        let mut key = self.reader.access.prefix();
+        for (id, part) in ids.iter().zip(&self.scan.keys.primary_key) {
+            let (array, at) = frame.cell(batch, row, *id)?;
+            match convert::to_values(&array.slice(at, 1), part.data_type)?.pop() {
+                None | Some(Value::Null) => return Ok(()),
+                Some(value) => encoding::put_value(&mut key, &value),
+            }
+        }
+        work::step(1 + key.len() / 512).map_err(external)?;
+        match self.read.get(&key).map_err(storage_error)? {
+            Some(stored) => self.add(&(key, stored)),
+            None => Ok(()),
+        }
+    }
+
+    fn add_found(&mut self, filters: &[Expr]) -> Result<()> {
+        let (read, access, keys) = (self.read, &self.reader.access, &*self.scan.keys);
+        let found = match access.filter() {
+            // Hidden rows must not count.
+            Some(_) => ranges::row_ranges(read, access, keys, filters).map(Some),
+            None => ranges::few_row_ranges(read, access, keys, filters, self.left),
+        };
+        let Some(found) = found.map_err(boxed)? else {
+            return give_up();
+        };
+        work::step(found.ranges.len()).map_err(external)?;
+        for pair in access.scan(read, &found.ranges, Direction::Forward) {
+            self.add(&pair.map_err(storage_error)?)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a stored row if it is visible.
+    fn add(&mut self, (key, stored): &Pair) -> Result<()> {
+        work::step(1).map_err(external)?;
+        work::step_over(stored.len()).map_err(external)?;
+        let Some(row) = self.reader.visible(key, stored).map_err(boxed)? else {
+            return Ok(());
+        };
+        let Totals { rows, bytes } = self.totals;
+        rows.set(rows.get() + 1);
+        bytes.set(bytes.get() + stored.len());
+        if self.left == 0 || rows.get() > DIRECT_ROWS_MAX || bytes.get() > DIRECT_STORED_MAX_BYTES {
+            return give_up();
+        }
+        let decoded = self.reader.decode(&row, &mut self.values);
+        decoded.map_err(storage_error)?;
+        if self.rows == 0 {
+            let columns = &self.reader.access.table().columns;
+            let builder = |at: &usize| ColumnBuilder::new(columns[*at].data_type);
+            self.builders = self.positions.iter().map(builder).collect();
+        }
+        for (builder, at) in self.builders.iter_mut().zip(self.positions) {
+            builder.push(&self.values[*at])?;
+        }
+        (self.rows, self.left) = (self.rows + 1, self.left - 1);
+        Ok(())
+    }
+
+    /// Returns the filters with the values of a row, or `None` if no row can pass them.
+    fn filters(&self, frame: &Frame<'_>, batch: &Batch, row: usize) -> Result<Option<Vec<Expr>>> {
+        work::step(SEARCH_STEPS).map_err(external)?;
+        let table = self.reader.access.table();
+        let mut filters = Vec::with_capacity(self.scan.filters.len());
+        for filter in &self.scan.filters {
+            let filled = filter.clone().transform_up(|part| {
+                work::step(1).map_err(external)?;
+                let Expr::Placeholder(value) = &part else {
+                    return Ok(Transformed::yes(for_keys(part, table)?));
+                };
+                let id = value.id.parse().or_else(|_| give_up())?;
+                let (array, at) = frame.cell(batch, row, id)?;
+                Ok(Transformed::yes(lit(ScalarValue::try_from_array(
+                    array, at,
+                )?)))
+            });
+            match filled.data()? {
+                filter if never_holds(&filter) => return Ok(None),
+                filter => filters.push(filter),
+            }
+        }
+        Ok(Some(filters))
+    }
+}
+
+fn never_holds(filter: &Expr) -> bool {
+    (filter.as_literal()).is_some_and(|of| of.is_null() || *of == ScalarValue::from(false))
+}
+
+/// Returns an expression with the same value, in the form that DataFusion's optimizer would give
+/// it for its literals.
+fn for_keys(expr: Expr, table: &Table) -> Result<Expr> {
+    use Operator::{IsDistinctFrom, IsNotDistinctFrom, Or};
+    let is_null = |of: &Expr| of.as_literal().is_some_and(ScalarValue::is_null);
+    if let Some((value, Expr::Literal(ScalarValue::List(array), _))) = membership(&expr)
+        && array.is_valid(0)
+        && !array.value(0).data_type().is_nested()
+    {
+        let values = array.value(0);
+        work::step(values.len()).map_err(external)?;
+        let list = (0..values.len()).map(|at| ScalarValue::try_from_array(&values, at).map(lit));
+        return match values.is_empty() {
+            true => Ok(lit(false)),
+            false => for_keys(
+                value.clone().in_list(list.collect::<Result<_>>()?, false),
+                table,
+            ),
+        };
+    }
+    Ok(match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Or if *left == lit(false) => *right,
+            Or if *right == lit(false) => *left,
+            IsDistinctFrom | IsNotDistinctFrom => binary_expr(*left, op, *right),
+            _ if !compares(op) => binary_expr(*left, op, *right),
+            _ if is_null(&left) || is_null(&right) => lit(ScalarValue::Boolean(None)),
+            _ => match (
+                narrowed(&left, &right, table),
+                narrowed(&right, &left, table),
+            ) {
+                (Some(value), _) => binary_expr(uncast(&left).clone(), op, value),
+                (_, Some(value)) => binary_expr(value, op, uncast(&right).clone()),
+                (None, None) => binary_expr(*left, op, *right),
+            },
+        },
+        Expr::InList(mut of) => {
+            let list = of.list.iter().map(|to| narrowed(&of.expr, to, table));
+            if let Some(list) = list.collect() {
+                (*of.expr, of.list) = (uncast(&of.expr).clone(), list);
+            }
+            Expr::InList(of)
+        }
+        expr => expr,
+    })
+}
+
+/// Returns a literal in the type of a column of integers that has been widened for the comparison.
+fn narrowed(widened: &Expr, value: &Expr, table: &Table) -> Option<Expr> {
+    let Expr::Cast(cast) = widened else {
+        return None;
+    };
+    let column = table.column_named(&cast.expr.try_as_col()?.name)?;
+    let to: ArrowType = convert::arrow_type(column.data_type);
+    let is_widened = column.data_type.is_whole() && cast.field.data_type().is_signed_integer();
+    let value = value.as_literal().filter(|_| is_widened)?;
+    value.cast_to(&to).ok().map(lit)
+}

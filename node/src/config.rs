@@ -143,6 +143,10 @@ pub struct ServeArgs {
     /// memory, at least 128 MiB]
     #[arg(long, env = "DUET_CACHE_BYTES", value_name = "N")]
     pub cache_bytes: Option<usize>,
+    /// Memory for the rows of tables with durable = false, in bytes, from 16 MiB on [default: a
+    /// sixteenth of the memory, at least 256 MiB]
+    #[arg(long, env = "DUET_MEMORY_TABLES_BYTES", value_name = "N")]
+    pub memory_tables_bytes: Option<usize>,
     /// Largest file in a row, in bytes [default: 1073741824]
     #[arg(long, env = "DUET_FILE_MAX_BYTES", value_name = "N")]
     pub file_max_bytes: Option<u64>,
@@ -279,6 +283,8 @@ pub struct Config {
     pub disk_reserve_bytes: Option<u64>,
     /// Size of the state's block cache. None means a share of the memory.
     pub cache_bytes: Option<usize>,
+    /// Memory for the rows of tables in memory. None means a share of the memory.
+    pub memory_tables_bytes: Option<usize>,
     /// Limits of files in rows.
     pub files: FileLimits,
     /// The rules for taking snapshots and purging the log.
@@ -456,6 +462,7 @@ impl Config {
             long_poll_max_ms: long_poll_ms(long_poll_max)?,
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),
             cache_bytes: args.cache_bytes.or(file.cache_bytes),
+            memory_tables_bytes: args.memory_tables_bytes.or(file.memory_tables_bytes),
             files,
             retention,
             backups,
@@ -470,10 +477,15 @@ impl Config {
     /// Checks combinations of options that are valid on their own.
     fn check(&self) -> Result<(), ConfigError> {
         let least = limits::CACHE_MIN_BYTES;
-        if let Some(given) = self.cache_bytes.filter(|given| *given < least) {
-            return Err(bad(format!(
-                "--cache-bytes is {given}, but must be at least {least}"
-            )));
+        for (flag, given) in [
+            ("cache", self.cache_bytes),
+            ("memory-tables", self.memory_tables_bytes),
+        ] {
+            if let Some(given) = given.filter(|given| *given < least) {
+                return Err(bad(format!(
+                    "--{flag}-bytes is {given}, but must be at least {least}"
+                )));
+            }
         }
         let (least, most) = (PASSWORD_MIN_BYTES, PASSWORD_MAX_BYTES);
         let fits = |password: &String| (least..=most).contains(&password.len());

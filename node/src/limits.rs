@@ -97,9 +97,12 @@ pub const DISK_RECOVERY_PERCENT: u64 = 10;
 
 // ---- Storage ----------------------------------------------------------------------------------
 
-/// By default, the state's block cache has one of so many bytes of a node's memory.
+/// By default, the state's block cache has one of so many bytes of a node's memory. So have the
+/// tables in memory.
 pub const MEMORY_PER_CACHE_BYTE: u64 = 16;
-/// Least value of `--cache-bytes`. Below: the node does not start.
+/// Least default of `--memory-tables-bytes`.
+pub const MEMORY_TABLES_DEFAULT_MIN_BYTES: usize = 256 * MIB;
+/// Least value of `--cache-bytes` and `--memory-tables-bytes`. Below: the node does not start.
 pub const CACHE_MIN_BYTES: usize = 16 * MIB;
 
 // ---- Planning, forwarding, serving -----------------------------------------------------------

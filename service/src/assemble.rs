@@ -23,6 +23,7 @@ use crate::inject::{ClusterFacts, Ids};
 use crate::jobs::JobService;
 use crate::live::LiveService;
 use crate::readiness::Readiness;
+use crate::relay::Relay;
 use crate::services::Services;
 use crate::sql::{Planning, Spills, SqlService};
 use crate::topics::TopicService;
@@ -38,6 +39,8 @@ pub struct Settings {
     /// Disk space for data that queries and transactions cannot keep in memory. If `None`, those
     /// that need it fail.
     pub query_disk: Option<QueryDisk>,
+    /// Memory for the rows of tables with `durable = false`.
+    pub memory_tables_bytes: usize,
     /// The identity providers whose tokens are accepted.
     pub providers: Providers,
 }
@@ -91,6 +94,7 @@ pub fn assemble(
         accounts.clone(),
         catalog.clone(),
         Arc::clone(&planner),
+        Relay::new(consensus.clone(), settings.memory_tables_bytes),
         metrics.clone(),
     );
     let of_disk = consensus.clone();

@@ -518,6 +518,7 @@ mod tests {
                 files: FileSettings::new(chunks),
                 has_scram: true,
                 query_disk: None,
+                memory_tables_bytes: 0,
                 providers: crate::auth::providers::Providers::default(),
             };
             let (dispatcher, _background) = crate::assemble(

@@ -420,9 +420,6 @@ pub const LIVE_ADMITTED_MAX: usize = 100_000;
 /// Memory for the rows that have joined the sets of a subscription's policies since its last read.
 /// Beyond: a reset.
 pub const LIVE_NEW_MEMBERS_MAX_BYTES: usize = 8 * MIB;
-/// Memory for the rows of tables with `durable = false` on one node. Beyond: the oldest rows of
-/// the user with the most are dropped.
-pub const RELAY_MEMORY_MAX_BYTES: usize = 256 * MIB;
 /// Maximum number of changes of such tables that a node keeps for its subscriptions. Beyond: those
 /// that lack the oldest get `reset`.
 pub const RELAY_CHANGES_MAX: usize = 131_072;

@@ -1,13 +1,18 @@
-//! The size of the state's block cache.
+//! The default sizes of the state's block cache and of the tables in memory.
 
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 use types::limits::STATE_BLOCK_CACHE_BYTES;
 
-use crate::limits::MEMORY_PER_CACHE_BYTE;
+use crate::limits::{MEMORY_PER_CACHE_BYTE, MEMORY_TABLES_DEFAULT_MIN_BYTES};
 
 /// Returns the size of the cache for the memory of this machine, container or service.
 pub(super) fn default_bytes() -> usize {
     bytes_for(memory_bytes().unwrap_or(0))
+}
+
+/// Returns the memory for the tables in memory.
+pub(super) fn default_tables_bytes() -> usize {
+    default_bytes().max(MEMORY_TABLES_DEFAULT_MIN_BYTES)
 }
 
 fn bytes_for(memory_bytes: u64) -> usize {

@@ -221,6 +221,9 @@ fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
             buckets: files::Buckets::new(crate::bucket::open, config.has_background_work),
             ..FileSettings::new(chunks)
         },
+        memory_tables_bytes: config
+            .memory_tables_bytes
+            .unwrap_or_else(cache::default_tables_bytes),
         has_scram: config.has_scram,
         providers: Providers::new(config.providers.clone(), &documents),
     })

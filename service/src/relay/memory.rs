@@ -18,7 +18,6 @@ use super::overlay::Overlay;
 use super::store::{STEP_ROWS, Store, Usage};
 use super::wire::Arrival;
 use crate::consensus::{Consensus, View};
-use crate::limits::RELAY_MEMORY_MAX_BYTES;
 
 /// Maximum number of rows that a task adds without letting the other tasks of its thread run.
 const INLINE_ROWS_MAX: usize = 4 * STEP_ROWS;
@@ -57,11 +56,12 @@ impl std::ops::Deref for Relay {
 }
 
 impl Relay {
-    /// Creates an empty memory.
-    pub fn new(consensus: Consensus) -> Relay {
+    /// Creates an empty memory. Beyond `max_bytes`, it drops the oldest rows of the user with the
+    /// most.
+    pub fn new(consensus: Consensus, max_bytes: usize) -> Relay {
         Relay(Arc::new(Shared {
             consensus,
-            store: Arc::new(RwLock::new(Store::new(RELAY_MEMORY_MAX_BYTES))),
+            store: Arc::new(RwLock::new(Store::new(max_bytes))),
             arrived: watch::Sender::new(()),
             linked: watch::Sender::default(),
             epoch: rand::random(),

@@ -77,6 +77,7 @@ impl Planning {
         accounts: Accounts,
         catalog: Catalog,
         planner: Arc<Planner>,
+        relay: Relay,
         metrics: Arc<Metrics>,
     ) -> Planning {
         let temporary = TemporarySessions::new(consensus.clone(), catalog, Arc::clone(&planner));
@@ -84,7 +85,7 @@ impl Planning {
             allow_list: Arc::default(),
             planner,
             accounts,
-            relay: Relay::new(consensus.clone()),
+            relay,
             consensus,
             temporary,
             metrics,

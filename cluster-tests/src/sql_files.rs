@@ -22,6 +22,8 @@ pub struct Server {
     schema: &'static str,
     /// Settings of a connection to each node.
     nodes: Vec<Config>,
+    /// False if Duet must run all queries in DataFusion.
+    is_direct: bool,
 }
 
 impl Server {
@@ -37,6 +39,15 @@ impl Server {
             name: "duet",
             schema: "NAMESPACE",
             nodes: nodes.collect(),
+            is_direct: true,
+        }
+    }
+
+    /// Same as [`Server::duet`], but queries take the way that they would take for large tables.
+    pub fn without_direct_executor(cluster: &Cluster) -> Server {
+        Server {
+            is_direct: false,
+            ..Server::duet(cluster)
         }
     }
 
@@ -46,6 +57,7 @@ impl Server {
             name: "postgresql",
             schema: "SCHEMA",
             nodes: vec![server.config()],
+            is_direct: true,
         }
     }
 
@@ -59,19 +71,20 @@ impl Server {
         let schema = format!("slt_{}", name.replace(['/', '.'], "_"));
         let create = format!("CREATE {} {schema}", self.schema);
         // Connect to one node only, because a login takes long in an unoptimised build.
-        let created = match connect(&self.nodes[..1], self.name, "public").await {
+        let created = match connect(&self.nodes[..1], self, "public").await {
             Ok(mut session) => session.run(&create).await.map(drop),
             Err(error) => Err(error),
         };
         if let Err(error) = created {
             return vec![format!("{}: {create}: {error}", self.name)];
         }
-        let mut runner = Runner::new(|| connect(&self.nodes, self.name, &schema));
+        let mut runner = Runner::new(|| connect(&self.nodes, self, &schema));
         runner.with_column_validator(|actual, expected| actual.len() == expected.len());
         let mut failures = Vec::new();
         for record in records {
             if let Err(error) = runner.run_async(record).await {
-                failures.push(format!("{}: {error}", self.name));
+                let executor = if self.is_direct { "" } else { " (planned)" };
+                failures.push(format!("{}{executor}: {error}", self.name));
             }
         }
         failures
@@ -101,12 +114,17 @@ fn parse(name: &str, script: &str) -> Result<Vec<Record<DefaultColumnType>>, Str
     Ok(records)
 }
 
-/// Connects to these nodes of the server with this name.
-async fn connect(nodes: &[Config], name: &'static str, schema: &str) -> Result<Session, Refusal> {
+/// Connects to these nodes of a server.
+async fn connect(nodes: &[Config], server: &Server, schema: &str) -> Result<Session, Refusal> {
     let mut clients = Vec::new();
     for node in nodes {
         let mut config = node.clone();
-        config.options(format!("-c search_path={schema}"));
+        let executor = if server.is_direct {
+            ""
+        } else {
+            " -c duet.direct_executor=off"
+        };
+        config.options(format!("-c search_path={schema}{executor}"));
         let connected = config.connect(NoTls).await;
         let (client, connection) = connected.map_err(|error| refusal(&error))?;
         // This task transfers the data of the connection. It ends when the client is dropped.
@@ -114,7 +132,7 @@ async fn connect(nodes: &[Config], name: &'static str, schema: &str) -> Result<S
         clients.push(client);
     }
     Ok(Session {
-        name,
+        name: server.name,
         clients,
         turn: 0,
         is_in_transaction: false,

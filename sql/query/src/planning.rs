@@ -125,7 +125,7 @@ impl QueryEngine {
         (params, binding): (&[Param], &Binding),
     ) -> DataFusionResult<LogicalPlan> {
         let plan = self.resolve(read, query, session, (params, Some(binding)))?;
-        if binding.is_personal() || recursion::is_used(query) {
+        if binding.is_personal() || recursion::is_used(query) || ctid::is_used(query) {
             return binding.refuse();
         }
         let with = passes::Logical {

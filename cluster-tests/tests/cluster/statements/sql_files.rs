@@ -8,11 +8,16 @@ use cluster_tests::differential::postgres::Postgres;
 use cluster_tests::sql_files::{Server, examples, read};
 use cluster_tests::{Cluster, size};
 
-/// Runs the scripts on a cluster and on PostgreSQL.
+/// Runs the scripts on a cluster, on a node without the direct executor, and on PostgreSQL.
 async fn check(nodes: usize, scripts: Vec<(String, String)>) {
     let cluster = Cluster::start(nodes).await;
     let postgres = Postgres::start().await;
-    let servers = [Server::duet(&cluster), Server::postgres(&postgres)];
+    let planning = Cluster::start(1).await;
+    let servers = [
+        Server::duet(&cluster),
+        Server::without_direct_executor(&planning),
+        Server::postgres(&postgres),
+    ];
     let mut failures = Vec::new();
     for (name, script) in &scripts {
         let started = Instant::now();

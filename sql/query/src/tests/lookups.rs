@@ -159,25 +159,17 @@ fn lookups_and_datafusion_return_the_same_results() {
             false,
         ),
         ("SELECT * FROM messages WHERE id = '1.0'", vec![], false),
-        ("SELECT * FROM messages WHERE id = 1.0", vec![], false),
-        ("SELECT * FROM messages WHERE id = NULL", vec![], false),
-        ("SELECT * FROM messages WHERE id = id", vec![], false),
-        (
-            "SELECT DISTINCT * FROM messages WHERE id = 1",
-            vec![],
-            true,
-        ),
-        (
-            "SELECT id, id + 1 FROM messages WHERE id = 1",
-            vec![],
-            true,
-        ),
+        ("SELECT * FROM messages WHERE id = 1.0", vec![], true),
+        ("SELECT * FROM messages WHERE id = NULL", vec![], true),
+        ("SELECT * FROM messages WHERE id = id", vec![], true),
+        ("SELECT DISTINCT * FROM messages WHERE id = 1", vec![], true),
+        ("SELECT id, id + 1 FROM messages WHERE id = 1", vec![], true),
         (
             "SELECT id FROM messages m WHERE messages.id = 1",
             vec![],
             false,
         ),
-        ("SELECT id, id FROM messages WHERE id = 1", vec![], false),
+        ("SELECT id, id FROM messages WHERE id = 1", vec![], true),
         ("SELECT nothing FROM messages WHERE id = 1", vec![], false),
         ("SELECT * FROM nothing WHERE id = 1", vec![], false),
         ("SELECT * FROM uuids WHERE id = 'abc'", vec![], false),
@@ -377,11 +369,11 @@ fn queries_with_many_or_large_values_need_datafusion() {
     let database = tasks();
     let ids = Value::Array((0..3_000).map(Value::BigInt).collect());
     let long = text(&"t".repeat(2_000));
-    let conditions = ["id >= 0"; 350].join(" AND ");
+    let list = ["1"; 1_000].join(", ");
     for (rest, params) in [
         ("WHERE id = ANY ($1)".to_owned(), vec![ids]),
         ("WHERE title = $1".to_owned(), vec![long]),
-        (format!("WHERE {conditions}"), vec![]),
+        (format!("WHERE person IN ({list})"), vec![]),
     ] {
         let sql = format!("SELECT id FROM tasks {rest}");
         check(&database, &sql, &params, false);

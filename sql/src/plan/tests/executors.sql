@@ -62,7 +62,7 @@ SELECT id, (SELECT body FROM messages m WHERE m.room = r.id AND m.id < {int} + 5
 SELECT id FROM messages WHERE ({int}::bigint IS NULL OR room = {int}) AND (id, author) > ({int}, {int}) ORDER BY id LIMIT 5;
 SELECT id, body FROM messages WHERE room = ANY ({ints}) AND body LIKE {text} || '%'
 SELECT id, at::date, local::timestamptz FROM messages WHERE room = {int} AND at >= {time} AND local < {time}::timestamptz + INTERVAL '1 day'
-SELECT id FROM messages WHERE room = {int} AND local BETWEEN {time} AND {time}
+SELECT id FROM messages WHERE room = {int} AND local BETWEEN {time} AND '2024-04-01'
 SELECT id FROM messages WHERE author = {int} AND body <> 'text 1' AND at < '2024-03-31 12:00'::timestamptz + INTERVAL '1 day'
 SELECT * FROM people WHERE code = {uuid} OR born = {date}
 SELECT id, mood, mark FROM people WHERE mood = {mood} AND mark <> {mark} AND mood <= 'ok'::mood

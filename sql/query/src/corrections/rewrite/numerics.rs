@@ -28,7 +28,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 use super::comparable::{self, is_text_literal};
 use super::conversion::{to_double, to_type};
 use super::json_syntax::call;
-use super::{float_results, operators, parameters};
+use super::{float_results, operators, parameters, slots};
 use crate::corrections::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::corrections::syntax::whole_rows::ROW_OF;
 
@@ -314,6 +314,7 @@ impl ExprPlanner for NumericSyntax {
             // Clients ask for the types of parameters before they send the values.
             for operand in [&mut expr.left, &mut expr.right] {
                 parameters::set_type(operand, convert::field("", DataType::Numeric(None), true));
+                slots::whole(operand);
             }
         }
         let planned = match operators::operator(&expr.op) {

@@ -197,6 +197,13 @@ pub fn alone(expr: &mut Expr) {
     }
 }
 
+/// Same as [`alone`], but only for an integer.
+pub fn whole(expr: &mut Expr) {
+    if matches!(open(expr), Some((_, Kind::Of(of))) if of.is_whole()) {
+        alone(expr);
+    }
+}
+
 fn open(expr: &Expr) -> Option<(usize, Kind)> {
     match Slot::of(expr)?.origin {
         Origin::Open(at, kind) => Some((at, kind)),

@@ -360,6 +360,8 @@ pub enum Part {
     Follow,
     /// Search in texts and vectors, with Duet and PostgreSQL; only in the first round
     Search,
+    /// CPU time of an application's ordinary queries, with one server of Duet and of PostgreSQL
+    Queries,
     /// Questions that workers answer, with Duet and with queues in PostgreSQL
     Jobs,
     /// Writes, reads and messages, with all systems
@@ -384,7 +386,7 @@ impl Part {
         match self {
             Part::Jobs | Part::Steps => !matches!(system, System::Etcd | System::Nats),
             Part::Systems => true,
-            Part::Answers | Part::Search | Part::Pgbench | Part::Sql => {
+            Part::Answers | Part::Search | Part::Queries | Part::Pgbench | Part::Sql => {
                 matches!(system, System::Duet | System::Postgres)
             }
             Part::Follow | Part::Protocols | Part::Files | Part::Backup | Part::Join => {

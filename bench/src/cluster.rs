@@ -1,4 +1,4 @@
-//! Starts three nodes of Duet for a measurement.
+//! Starts the nodes of Duet for a measurement.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,13 +15,14 @@ use crate::servers::{Servers, free_addresses};
 use crate::usage::Process;
 use crate::workload::{self, Bench};
 
-const COUNT: usize = 3;
+/// Number of nodes, unless a measurement asks for another.
+pub const COUNT: usize = 3;
 /// This password need not be secret, because the nodes listen on loopback only, and only during the
 /// measurement.
 const ROOT_PASSWORD: &str = "bench-root-password";
 const CLUSTER_SECRET: &str = "bench cluster secret";
 
-/// Three running nodes.
+/// Running nodes.
 #[derive(Debug)]
 pub struct Nodes {
     /// URLs and credentials.
@@ -50,17 +51,26 @@ pub async fn play(
     Ok(())
 }
 
-/// Starts the nodes and waits until all are voters.
+/// Starts three nodes and waits until all are voters.
 pub async fn start(servers: &mut Servers, program: &Path) -> Result<Nodes, BenchError> {
+    start_nodes(servers, program, COUNT).await
+}
+
+/// Like [`start`], with `count` nodes, at least one.
+pub async fn start_nodes(
+    servers: &mut Servers,
+    program: &Path,
+    count: usize,
+) -> Result<Nodes, BenchError> {
     let program = fs::canonicalize(program).map_err(BenchError::at(program))?;
-    let addresses = free_addresses(3 * COUNT)?;
-    let (http, others) = addresses.split_at(COUNT);
-    let (rpc, postgres) = others.split_at(COUNT);
+    let addresses = free_addresses(3 * count)?;
+    let (http, others) = addresses.split_at(count);
+    let (rpc, postgres) = others.split_at(count);
     let urls: Vec<String> = http
         .iter()
         .map(|address| format!("http://{address}"))
         .collect();
-    for number in 0..COUNT {
+    for number in 0..count {
         let mut node = command(
             &program,
             servers.directory(),
@@ -170,7 +180,7 @@ async fn wait_for_voters(servers: &mut Servers, target: &Target) -> Result<(), B
         .build()?;
     let all_vote = async || {
         let status = client.cluster_status().await.ok()?.body;
-        (voters(&status.members) == COUNT && status.leader().is_some()).then_some(())
+        (voters(&status.members) == target.urls.len() && status.leader().is_some()).then_some(())
     };
     servers.wait_for("all nodes were voters", all_vote).await
 }

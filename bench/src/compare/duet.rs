@@ -31,7 +31,7 @@ const KEYS: u64 = 10_000;
 /// Number of rows that one statement inserts before messages are consumed.
 const ROWS_PER_STATEMENT: u32 = 5_000;
 
-/// Three running nodes with the table and the topic of the workloads.
+/// Running nodes with the table and the topic of the workloads.
 pub struct Duet {
     pub bench: Bench,
     /// The leader's HTTP address, with the path and headers of the requests.
@@ -46,7 +46,16 @@ pub async fn start(
     program: &Path,
     results: &mut Results,
 ) -> Result<Duet, BenchError> {
-    start_as(DUET, servers, program, results).await
+    start_as(DUET, cluster::COUNT, servers, program, results).await
+}
+
+/// Starts a cluster of one node.
+pub async fn start_alone(
+    servers: &mut Servers,
+    program: &Path,
+    results: &mut Results,
+) -> Result<Duet, BenchError> {
+    start_as(DUET, 1, servers, program, results).await
 }
 
 /// Starts three nodes of another build of Duet.
@@ -55,17 +64,19 @@ pub async fn start_baseline(
     program: &Path,
     results: &mut Results,
 ) -> Result<Duet, BenchError> {
-    start_as("Baseline: another build of Duet", servers, program, results).await
+    let name = "Baseline: another build of Duet";
+    start_as(name, cluster::COUNT, servers, program, results).await
 }
 
-/// Starts three nodes of a program, which has this name in the results.
+/// Starts `count` nodes of a program, which has this name in the results.
 async fn start_as(
     name: &'static str,
+    count: usize,
     servers: &mut Servers,
     program: &Path,
     results: &mut Results,
 ) -> Result<Duet, BenchError> {
-    let Nodes { target, postgres } = cluster::start(servers, program).await?;
+    let Nodes { target, postgres } = cluster::start_nodes(servers, program, count).await?;
     let user = target.user.clone();
     let password = target.password.clone().unwrap_or_default();
     let processes = [vec![Process::own()], servers.processes()].concat();

@@ -151,7 +151,7 @@ async fn measure(
     results.round_trip.extend(round_trip);
     let program = args.program(system);
     match (part, system) {
-        (Part::Answers | Part::Steps | Part::Follow | Part::Search, _) => {
+        (Part::Answers | Part::Steps | Part::Follow | Part::Search | Part::Queries, _) => {
             unreachable!("this part has its own rounds")
         }
         (Part::Jobs, System::Postgres) => {

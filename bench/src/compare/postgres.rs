@@ -33,6 +33,8 @@ const STANDBYS: [&str; 2] = ["standby_1", "standby_2"];
 const CONNECTIONS: &str = "max_connections=300";
 /// A commit waits until the primary and one of the standbys have synced it.
 const SYNCHRONOUS: &str = "synchronous_standby_names=ANY 1 (standby_1, standby_2)";
+/// A commit waits for no standby.
+const ALONE: &str = "synchronous_standby_names=";
 
 const SCHEMA: &str = "\
 CREATE TABLE rows (
@@ -83,9 +85,27 @@ pub async fn start_with(
     settings: &[&str],
     results: &mut Results,
 ) -> Result<Server, BenchError> {
+    start_servers(servers, &STANDBYS, settings, results).await
+}
+
+/// Starts a primary without standbys.
+pub async fn start_alone(
+    servers: &mut Servers,
+    results: &mut Results,
+) -> Result<Server, BenchError> {
+    start_servers(servers, &[], &[], results).await
+}
+
+/// Starts a primary, with either all of [`STANDBYS`] or none.
+async fn start_servers(
+    servers: &mut Servers,
+    standbys: &[&str],
+    settings: &[&str],
+    results: &mut Results,
+) -> Result<Server, BenchError> {
     let directory = servers.directory().to_owned();
     let postgres = Programs::find(&directory)?;
-    let addresses = free_addresses(1 + STANDBYS.len())?;
+    let addresses = free_addresses(1 + standbys.len())?;
     let primary = Server {
         address: addresses[0],
         user: OWNER.into(),
@@ -112,13 +132,18 @@ pub async fn start_with(
     create.args(["--username", OWNER, "--auth", "trust"]);
     create.args(["--encoding", "UTF8", "--no-locale", "--no-sync"]);
     programs::run(&mut create).await?;
-    servers.spawn("node-1", &mut server(0, SYNCHRONOUS))?;
+    let replication = if standbys.is_empty() {
+        ALONE
+    } else {
+        SYNCHRONOUS
+    };
+    servers.spawn("node-1", &mut server(0, replication))?;
     let accepts = async || primary.connect().await.ok();
     let client = servers
         .wait_for("the primary accepted connections", accepts)
         .await?;
 
-    for (number, standby) in (1..).zip(STANDBYS) {
+    for (number, standby) in (1..).zip(standbys) {
         let source = format!("host=127.0.0.1 port={} user={OWNER}", addresses[0].port());
         let mut copy = postgres.command("pg_basebackup");
         copy.arg("--pgdata").arg(data(number));
@@ -132,22 +157,26 @@ pub async fn start_with(
     let replicated = async || {
         let sql = "SELECT count(*) FROM pg_stat_replication \
                    WHERE state = 'streaming' AND sync_state = 'quorum'";
-        let standbys: i64 = client.query_one(sql, &[]).await.ok()?.get(0);
-        (standbys == 2).then_some(())
+        let streaming: i64 = client.query_one(sql, &[]).await.ok()?.get(0);
+        (usize::try_from(streaming) == Ok(standbys.len())).then_some(())
     };
     servers
-        .wait_for("both standbys were synchronous", replicated)
+        .wait_for("all standbys were synchronous", replicated)
         .await?;
-    describe(&client, results).await?;
+    describe(&client, replication, results).await?;
     Ok(primary)
 }
 
 /// Adds the version and the settings to the results.
-async fn describe(client: &Client, results: &mut Results) -> Result<(), BenchError> {
+async fn describe(
+    client: &Client,
+    replication: &str,
+    results: &mut Results,
+) -> Result<(), BenchError> {
     let version = client.query_one("SHOW server_version", &[]).await;
     let version: String = version.map_err(BenchError::of(NAME))?.get(0);
     let settings = format!(
-        "`{CONNECTIONS}`, `{SYNCHRONOUS}`\n\n```sql\n{SCHEMA}\n\n-- Consuming messages:\n\
+        "`{CONNECTIONS}`, `{replication}`\n\n```sql\n{SCHEMA}\n\n-- Consuming messages:\n\
          {};\n```",
         take_sql()
     );

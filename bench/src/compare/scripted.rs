@@ -9,20 +9,23 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::page::thousands;
-use super::results::{Results, median};
+use super::results::{DUET, Results, median};
 use super::{duet, postgres, readme};
 use crate::args::{CompareArgs, Part, System};
 use crate::error::BenchError;
 use crate::servers::{Servers, until_interrupted};
 
 /// The parts, with the names of their scripts, of their results and of their markers in pages.
-pub const PARTS: [(Part, &str); 3] = [
+pub const PARTS: [(Part, &str); 4] = [
     (Part::Steps, "steps"),
     (Part::Follow, "follow"),
     (Part::Search, "search"),
+    (Part::Queries, "queries"),
 ];
 /// With these settings, PostgreSQL searches and builds its indexes in memory.
 const SEARCH_SETTINGS: &[&str] = &["shared_buffers=1536MB", "maintenance_work_mem=1GB"];
+/// Title of the column with Duet's median divided by PostgreSQL's.
+const RATIO: &str = "ratio";
 
 /// The output of a script, for one system in one round.
 #[derive(Deserialize, Serialize)]
@@ -91,14 +94,18 @@ async fn start(
     results: &mut Results,
 ) -> Result<Value, BenchError> {
     let (server, urls) = if system == System::Postgres {
-        let settings = match part {
-            Part::Search => SEARCH_SETTINGS,
-            _ => &[],
+        let primary = match part {
+            Part::Search => postgres::start_with(servers, SEARCH_SETTINGS, results).await?,
+            Part::Queries => postgres::start_alone(servers, results).await?,
+            _ => postgres::start(servers, results).await?,
         };
-        let primary = postgres::start_with(servers, settings, results).await?;
         (primary, Vec::new())
     } else {
-        let duet = duet::start(servers, args.program(system), results).await?;
+        let program = args.program(system);
+        let duet = match part {
+            Part::Queries => duet::start_alone(servers, program, results).await?,
+            _ => duet::start(servers, program, results).await?,
+        };
         let mut urls = duet.bench.client.urls().to_vec();
         urls.sort_by_key(|url| !url.contains(duet.leader.address.as_str()));
         (duet.postgres, urls)
@@ -181,24 +188,30 @@ fn write(
     Ok(())
 }
 
-/// Returns the medians as tables in Markdown, all in the order of their first figures.
+/// Returns the medians as tables in Markdown, all in the order of their first figures. A table
+/// with columns for Duet and PostgreSQL also gets their ratio.
 fn tables(runs: &[Run]) -> Vec<String> {
     let all = || runs.iter().flat_map(|run| &run.figures);
     let mut tables = Vec::new();
     for title in distinct(all().map(|figure| &figure.table)) {
         let figures: Vec<&Figure> = all().filter(|figure| figure.table == title).collect();
-        let columns = distinct(figures.iter().map(|figure| &figure.column));
+        let mut columns = distinct(figures.iter().map(|figure| &figure.column));
+        if columns.contains(&DUET) && columns.contains(&postgres::NAME) {
+            columns.push(RATIO);
+        }
         let rule = "---|".repeat(1 + columns.len());
         let mut table = format!("| {title} | {} |\n|{rule}\n", columns.join(" | "));
         for line in distinct(figures.iter().map(|figure| &figure.line)) {
             table += &format!("| {line} |");
             for &column in &columns {
-                let values: Vec<f64> = figures
-                    .iter()
-                    .filter(|figure| figure.line == line && figure.column == column)
-                    .map(|figure| figure.value)
-                    .collect();
-                table += &format!(" {} |", cell(&values));
+                let value = if column == RATIO {
+                    let ours = median_at(&figures, line, DUET);
+                    let theirs = median_at(&figures, line, postgres::NAME);
+                    ours.zip(theirs).map(|(ours, theirs)| ours / theirs)
+                } else {
+                    median_at(&figures, line, column)
+                };
+                table += &format!(" {} |", value.map(cell).unwrap_or_default());
             }
             table.push('\n');
         }
@@ -207,11 +220,18 @@ fn tables(runs: &[Run]) -> Vec<String> {
     tables
 }
 
-fn cell(values: &[f64]) -> String {
-    if values.is_empty() {
-        return String::new();
-    }
-    match median(values.iter().copied()) {
+/// Returns the median of the figures in a cell, or none if it has no figures.
+fn median_at(figures: &[&Figure], line: &str, column: &str) -> Option<f64> {
+    let values: Vec<f64> = figures
+        .iter()
+        .filter(|figure| figure.line == line && figure.column == column)
+        .map(|figure| figure.value)
+        .collect();
+    (!values.is_empty()).then(|| median(values.iter().copied()))
+}
+
+fn cell(value: f64) -> String {
+    match value {
         value if value < 10.0 => format!("{value:.2}"),
         value if value < 100.0 => format!("{value:.1}"),
         value => thousands(value),
@@ -240,6 +260,8 @@ mod tests {
             ("rate", "Absurd", "16", 1234.0),
             ("rate", "Duet", "1", 10.0),
             ("rate", "Duet", "1", 20.0),
+            ("s", "key", "Duet", 300.0),
+            ("s", "key", "PostgreSQL", 120.0),
         ];
         let runs = figures.map(|(table, line, column, value)| Run {
             versions: Vec::new(),
@@ -254,6 +276,7 @@ mod tests {
         let expected = [
             "| rate | 1 | 16 |\n|---|---|---|\n| Duet | 20.0 |  |\n| Absurd |  | 1,234 |\n",
             "| ms | 1 |\n|---|---|\n| Duet | 0.50 |\n",
+            "| s | Duet | PostgreSQL | ratio |\n|---|---|---|---|\n| key | 300 | 120 | 2.50 |\n",
         ];
         assert_eq!(tables(&runs), expected);
     }

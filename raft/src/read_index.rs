@@ -89,6 +89,9 @@ impl ReadIndex {
 
     /// Returns a read index. While there is no leader, it tries again until `timeout`.
     pub(crate) async fn get(&self, timeout: Duration) -> Result<LogIndex, ReadIndexError> {
+        if let Some(index) = self.alone() {
+            return Ok(index);
+        }
         // True once a round has found no leader, or none with a quorum.
         let mut found_no_leader = false;
         let attempts = async {
@@ -112,6 +115,17 @@ impl ReadIndex {
             }
             Err(_) => Err(ReadIndexError::TimedOut),
         }
+    }
+
+    /// Returns the read index if this leader's own vote is a quorum. A round would only pass the
+    /// request to another thread and back.
+    fn alone(&self) -> Option<LogIndex> {
+        if !self.leadership.borrow().is_leader || self.requests.is_closed() {
+            return None;
+        }
+        let mut tally = Tally::default();
+        tally.count(self.own.node_id, self.own.answer());
+        tally.read_index()
     }
 
     /// Waits for the next round and returns its result.

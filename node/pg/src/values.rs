@@ -165,8 +165,8 @@ fn push_typed(
     }
     let at = out.len();
     out.put_i32(0);
-    if let Some(element) = arrays::element(&of.pg)
-        && let Value::Json(list) = &value
+    if let Value::Json(list) = &value
+        && let Some(element) = arrays::element(&of.pg)
     {
         arrays::push(out, list, &of.pg, &element, format)?;
     } else if let (FieldFormat::Text, Value::Interval(v)) = (format, &value) {

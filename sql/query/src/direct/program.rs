@@ -110,6 +110,8 @@ pub struct Scan {
     pub row_key: Option<Vec<Id>>,
     /// Set if the block needs only the first rows in this order.
     pub order: Option<Order>,
+    /// True if some index has all of its columns.
+    pub may_be_covered: bool,
     /// False if it probably reads the whole table.
     pub is_keyed: bool,
 }

@@ -24,6 +24,7 @@ use super::program::{Id, Scan};
 use crate::corrections::failure::{boxed, storage_error};
 use crate::guards::constants::compares;
 use crate::limits::{DIRECT_ROWS_MAX, DIRECT_STORED_MAX_BYTES, DIRECT_TABLE_ROWS_MAX};
+use crate::tables::covering::Covering;
 use crate::tables::feed::{Feed, Places};
 use crate::tables::index_order::Ordered;
 use crate::tables::keys::TableKeys;
@@ -194,6 +195,23 @@ impl<'a> Cursor<'a> {
 
     fn add_found(&mut self, filters: &[Expr]) -> Result<()> {
         let (read, access, keys) = (self.read, &self.reader.access, &*self.scan.keys);
+        if self.scan.may_be_covered
+            && let Some(index) =
+                Covering::new(access, keys, filters, self.positions).map_err(boxed)?
+        {
+            let Some(entries) = index.entries(read, self.left).map_err(storage_error)? else {
+                return give_up();
+            };
+            work::step(entries.len()).map_err(external)?;
+            for entry in &entries {
+                self.count(entry.bytes())?;
+                index
+                    .decode(entry, &mut self.values)
+                    .map_err(storage_error)?;
+                self.push()?;
+            }
+            return Ok(());
+        }
         let found = match access.filter() {
             // Hidden rows must not count.
             Some(_) => ranges::row_ranges(read, access, keys, filters).map(Some),
@@ -216,14 +234,28 @@ impl<'a> Cursor<'a> {
         let Some(row) = self.reader.visible(key, stored).map_err(boxed)? else {
             return Ok(());
         };
-        let Totals { rows, bytes } = self.totals;
-        rows.set(rows.get() + 1);
-        bytes.set(bytes.get() + stored.len());
-        if self.left == 0 || rows.get() > DIRECT_ROWS_MAX || bytes.get() > DIRECT_STORED_MAX_BYTES {
-            return give_up();
-        }
+        self.count(stored.len())?;
         let decoded = self.reader.decode(&row, &mut self.values);
         decoded.map_err(storage_error)?;
+        self.push()
+    }
+
+    /// Counts a visible row of this size, or gives up.
+    fn count(&self, size: usize) -> Result<()> {
+        let Totals { rows, bytes } = self.totals;
+        rows.set(rows.get() + 1);
+        bytes.set(bytes.get() + size);
+        match self.left == 0
+            || rows.get() > DIRECT_ROWS_MAX
+            || bytes.get() > DIRECT_STORED_MAX_BYTES
+        {
+            true => give_up(),
+            false => Ok(()),
+        }
+    }
+
+    /// Adds the values that were decoded last.
+    fn push(&mut self) -> Result<()> {
         if self.rows == 0 {
             let columns = &self.reader.access.table().columns;
             let builder = |at: &usize| ColumnBuilder::new(columns[*at].data_type);

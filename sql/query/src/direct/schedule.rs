@@ -17,6 +17,7 @@ use super::columns::{Columns, column, give_up, id_of, ids_in};
 use super::draft::{Definition, Draft, Input, arguments, options};
 use super::join_order::{Dependencies, Parts, Reach};
 use super::program::{Block, Call, Grouping, Id, Scan, Step};
+use crate::tables::covering;
 use crate::tables::index_order::Order;
 use crate::tables::keys::TableKeys;
 
@@ -167,6 +168,7 @@ impl Scheduler<'_> {
                     _ => first_order(part, is_first, keys, plan)?,
                 };
                 let columns = chosen(&own.columns);
+                let may_be_covered = covering::is_possible(table, keys, &positions);
                 self.scans.push((Arc::clone(table), positions));
                 Step::Scan(Scan {
                     number: self.scans.len() - 1,
@@ -175,6 +177,7 @@ impl Scheduler<'_> {
                     filters: filters.into_iter().flatten().collect(),
                     row_key,
                     order,
+                    may_be_covered,
                     is_keyed: reach > Reach::Whole,
                 })
             }

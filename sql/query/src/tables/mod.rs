@@ -7,6 +7,7 @@
 //!   converts these to ranges of one key, and [`ways`] combines such lookups. [`implied`] proves
 //!   that a partial index has all rows of a query.
 //! - [`ranges`] finds all rows by the way that wins a [`race`]. [`walk`] reads keys in turns.
+//! - [`covering`] reads values from an index without their rows.
 //! - [`first_rows`] finds the operators that need only the first rows of a table. [`index_order`]
 //!   knows the ways that have their order, [`feed`] reads them in portions, and [`rounds`] runs the
 //!   operators for each portion.
@@ -14,6 +15,7 @@
 //! - [`join_lookups`] narrows the scans of a join to the partners of its other side.
 
 pub mod bounds;
+pub mod covering;
 pub mod feed;
 pub mod first_rows;
 pub mod implied;

@@ -8,6 +8,7 @@ CREATE TABLE messages (id BIGINT PRIMARY KEY, room BIGINT, author INT, body TEXT
 CREATE INDEX by_room ON messages (room, id)
 CREATE INDEX ON messages (author) WHERE body <> 'text 1'
 CREATE INDEX ON people (lower(name))
+CREATE INDEX ON members (who, seen)
 CREATE USER TABLE notes (id INT PRIMARY KEY, room INT, body TEXT)
 CREATE VIEW recent AS SELECT id, room, upper(body) AS body FROM messages WHERE id > 20
 INSERT INTO people SELECT i, CASE WHEN i <> 3 THEN 'Name ' || i % 5 END, ('abcdef00-0000-4000-8000-00000000000' || i)::uuid, DATE '2024-03-28' + i, CASE WHEN i % 3 > 0 THEN (ARRAY['sad', 'ok'])[i % 3]::mood END, 'm' || i % 2, nullif(i, 4) / 2.0, (i % 3 || '.' || repeat('0', i + 1))::numeric, i * 1.25, ARRAY['text ' || i % 3], jsonb_build_object('n', i % 2) FROM generate_series(0, 7) i
@@ -71,5 +72,6 @@ SELECT id, doc -> 'n', tags FROM people WHERE lower(name) = lower({name}) OR {te
 SELECT price, count(*), sum(cost), array_agg(mood ORDER BY id), max(born) FROM people WHERE id > {int} AND id < 3 GROUP BY price
 SELECT n.id, r.title, current_user, now(), current_date FROM notes n LEFT JOIN rooms r ON r.id = n.room ORDER BY n.id;
 SELECT room FROM members WHERE who = current_user AND person <= {int}
+SELECT * FROM members WHERE who IN ('ann', {text})
 SELECT v.body, r.title FROM recent v JOIN rooms r ON r.id = v.room WHERE v.room = {int}
 WITH own AS (SELECT room FROM members WHERE person = {int} ORDER BY room LIMIT 2) SELECT r.title, (SELECT (SELECT count(*) FROM messages m WHERE m.room = o.room AND m.author < r.id)) FROM own o JOIN rooms r ON r.id = o.room

@@ -57,9 +57,9 @@ pub const RANGES_MAX: usize = 1_000;
 pub const LOOKUP_ROWS_MAX: usize = 200_000;
 /// Mean size of a key at the limit on the values of a lookup. Beyond: it looks up fewer values.
 pub const LOOKUP_KEY_BYTES: usize = 128;
-/// Maximum number of ways to the same rows that a scan tries. Beyond: it leaves out those that use
-/// the fewest filters.
-pub const WAYS_MAX: usize = 4;
+/// Maximum number of access paths to the same rows that a scan tries. Beyond: it leaves out those
+/// that use the fewest filters.
+pub const ACCESS_PATHS_MAX: usize = 4;
 /// Maximum number of rows that a query reads in the order of a key to find its first rows. Beyond:
 /// it finds all other rows and sorts them.
 pub const FIRST_ROWS_MAX: usize = 20_000;

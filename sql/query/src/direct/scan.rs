@@ -25,9 +25,9 @@ use crate::corrections::failure::{boxed, storage_error};
 use crate::guards::constants::compares;
 use crate::limits::{DIRECT_ROWS_MAX, DIRECT_STORED_MAX_BYTES, DIRECT_TABLE_ROWS_MAX};
 use crate::tables::covering::Covering;
-use crate::tables::feed::{Feed, Places};
 use crate::tables::index_order::Ordered;
 use crate::tables::keys::TableKeys;
+use crate::tables::ordered_cursor::{OrderedCursor, Places};
 use crate::tables::ranges;
 use crate::tables::row_reader::RowReader;
 
@@ -109,11 +109,11 @@ impl<'a> Cursor<'a> {
         let keys: &TableKeys = restricted.as_ref().unwrap_or(&scan.keys);
         let ordered = Ordered::new(access, keys, &filters, order).map_err(boxed)?;
         let mut found = 0;
-        if let Some(path) = ordered
+        if let Some(span) = ordered
             .as_ref()
-            .and_then(|of| of.only_path(&filters, limit))
+            .and_then(|of| of.only_span(&filters, limit))
         {
-            let (mut pairs, mut done) = (access.scan(read, &path.ranges, path.direction), 0);
+            let (mut pairs, mut done) = (access.scan(read, &span.ranges, span.direction), 0);
             let mut has_ended = false;
             while found < limit && !has_ended {
                 let count = (limit - found).max(done / 2);
@@ -129,14 +129,14 @@ impl<'a> Cursor<'a> {
             }
             return Ok(true);
         }
-        let Some(mut feed) = ordered.and_then(|of| Feed::new(read, access, of)) else {
+        let Some(mut cursor) = ordered.and_then(|of| OrderedCursor::new(read, access, of)) else {
             self.add_found(&filters)?;
             let rows = self.finish(frame)?;
             return consume(frame, rows).map(|_| false);
         };
         let places = Places::new(read, access, order).map_err(boxed)?;
-        while found < limit && !feed.has_ended() {
-            let rows = feed.next_rows(read, &places, found, limit.min(self.left + found + 1));
+        while found < limit && !cursor.has_ended() {
+            let rows = cursor.next_rows(read, &places, found, limit.min(self.left + found + 1));
             for row in rows.map_err(boxed)? {
                 self.add(&row.into_pair(read, access.table()).map_err(storage_error)?)?;
             }

@@ -33,11 +33,11 @@ use crate::corrections::failure::{Phase, refusal};
 use crate::definitions::policies::name_user;
 use crate::engine::QueryEngine;
 use crate::limits::LIVE_QUERY_MAX_BYTES;
-use crate::tables::feed::{Feed, Places};
 use crate::tables::index_order::{Order, Ordered};
 use crate::tables::keys::{TableKeys, bare};
+use crate::tables::ordered_cursor::{OrderedCursor, Places};
 use crate::tables::ranges;
-use crate::tables::reader::Path;
+use crate::tables::reader::Span;
 use crate::tables::row_reader::{RowAccess, RowReader};
 use crate::tables::stored_rows::corrupt;
 use crate::writes::eval::CompiledExpr;
@@ -354,19 +354,19 @@ impl LiveKeys {
         let mut is_complete = false;
         let order = Order::Keys { descending: true };
         if let Some(ordered) = Ordered::new(access, &self.keys, &self.filters, &order)?
-            && let Some(mut feed) = Feed::new(read, access, ordered)
+            && let Some(mut cursor) = OrderedCursor::new(read, access, ordered)
         {
             let places = Places::new(read, access, &order)?;
-            while !is_complete && !feed.is_too_long() {
-                for row in feed.next_rows(read, &places, last.len(), count)? {
+            while !is_complete && !cursor.is_too_long() {
+                for row in cursor.next_rows(read, &places, last.len(), count)? {
                     add(&mut last, row.into_pair(read, access.table())?)?;
                 }
-                is_complete = feed.has_ended() || last.len() == count;
+                is_complete = cursor.has_ended() || last.len() == count;
             }
         }
         if !is_complete {
-            let path = Path::rows(self.ranges(query, read)?).reversed();
-            for pair in access.scan(read, &path.ranges, path.direction) {
+            let span = Span::rows(self.ranges(query, read)?).reversed();
+            for pair in access.scan(read, &span.ranges, span.direction) {
                 let pair = pair?;
                 if last.len() == count && last.first().is_none_or(|first| pair.0 < *first) {
                     break;

@@ -11,11 +11,11 @@ use storage::{Direction, KeyRange, Read};
 use types::schema::Table;
 use types::value::{DataType, Value};
 
+use super::access_paths::Choices;
 use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{prefix, with_value};
 use super::row_reader::RowAccess;
 use super::stored_rows::corrupt;
-use super::ways::Choices;
 
 /// Returns the position of a part's column, if a key has its exact value.
 fn position(table: &Table, part: &KeyPart) -> Option<usize> {
@@ -70,10 +70,10 @@ impl<'a> Covering<'a> {
         if access.filter().is_some() || table.ttl_seconds.is_some() {
             return Ok(None);
         }
-        let ways = Choices::new(access, keys, filters)?.helpful();
+        let paths = Choices::new(access, keys, filters)?.helpful();
         let covering = || {
-            let [way] = &ways[..] else { return None };
-            let [lookup] = &way.0[..] else { return None };
+            let [path] = &paths[..] else { return None };
+            let [lookup] = &path.0[..] else { return None };
             let index = lookup.index.filter(|of| of.searched.is_none())?;
             let positions = positions(table, keys, index)?;
             needed

@@ -17,13 +17,13 @@ use datafusion::logical_expr::{
     TableScan, Union, lit,
 };
 
+use super::access_paths::all_keys;
 use super::index_order::{Order, Ordered};
 use super::keys::bare;
 use super::provider::StoredTable;
 use super::rounds::{FirstRows, Scope};
 use super::scan::{First, Source};
 use super::search::scores::Formula;
-use super::ways::all_keys;
 use crate::corrections::failure::boxed;
 use crate::corrections::rewrite::row_counts;
 use crate::guards::checkpoints;
@@ -539,22 +539,22 @@ impl Wanted {
             let search = filter.exists(|part| Ok(subquery_of(part).is_some()));
             search.unwrap_or(true)
         };
-        let mut path = None;
+        let mut span = None;
         if let Some(filters) = wanted.filters.filter(|_| may_sort)
             && !filters.iter().any(has_subquery)
             && let Some(ordered) =
                 Ordered::new(&stored.access, &stored.keys, &filters, &order).map_err(boxed)?
         {
-            let only = ordered.only_path(&filters, limit);
-            path = only.map(|only| Source::Path(only, ordered.indexes()));
+            let only = ordered.only_span(&filters, limit);
+            span = only.map(|only| Source::Span(only, ordered.indexes()));
         }
         let first = Arc::new(First {
             order,
             limit,
             vector,
         });
-        let is_sorted = path.is_some();
-        let source = path.unwrap_or_else(|| Source::First(Arc::clone(&first)));
+        let is_sorted = span.is_some();
+        let source = span.unwrap_or_else(|| Source::First(Arc::clone(&first)));
         let mut scan = scan.clone();
         scan.source = provider_as_source(Arc::new(stored.with_source(source)));
         Ok(Some((LogicalPlan::TableScan(scan), first, is_sorted)))

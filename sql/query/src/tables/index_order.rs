@@ -10,14 +10,14 @@ use storage::{Direction, KeyRange};
 use types::schema::{KeyOrder, Table};
 use types::value::{DataType, Value};
 
+use super::access_paths::{AccessPath, Choices, all_keys};
 use super::bounds::bounds;
 use super::implied;
 use super::keys::{KeyPart, TableKeys, compared, has_sort_key};
 use super::lookups::{Lookup, with_value};
 use super::ranges::with_policies;
-use super::reader::{BATCH_ROWS_MAX, Path};
+use super::reader::{BATCH_ROWS_MAX, Span};
 use super::row_reader::RowAccess;
-use super::ways::{Choices, Way, all_keys};
 
 /// An order of the rows of one table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Hash)]
@@ -69,18 +69,18 @@ fn is_sortable(data_type: DataType) -> bool {
     has_sort_key(data_type) || convert::sorts_like_keys(data_type)
 }
 
-/// The ways to the first rows that pass some filters.
+/// The access paths to the first rows that pass some filters.
 pub struct Ordered<'a> {
-    /// The ways that have the order, each with its runs. A run is a path whose rows are sorted.
-    /// There is at least one way.
-    pub ways: Vec<(Way<'a>, Vec<Path>)>,
-    /// The ways that lack the order, but may find fewer rows.
-    pub rivals: Vec<Way<'a>>,
+    /// The access paths that have the order, each with its runs. A run is a span whose rows are
+    /// sorted. There is at least one access path.
+    pub paths: Vec<(AccessPath<'a>, Vec<Span>)>,
+    /// The access paths that lack the order, but may find fewer rows.
+    pub alternatives: Vec<AccessPath<'a>>,
 }
 
 impl<'a> Ordered<'a> {
-    /// Returns the ways to the owner's rows, or `None` if no key has the order. The filters must
-    /// not contain the table's name; see [`super::keys::bare`].
+    /// Returns the access paths to the owner's rows, or `None` if no key has the order. The filters
+    /// must not contain the table's name; see [`super::keys::bare`].
     ///
     /// # Errors
     /// If the statement takes too long.
@@ -94,15 +94,17 @@ impl<'a> Ordered<'a> {
         if access.filter().is_none() {
             return Ok(own);
         }
-        // Hidden rows would decide between several ways, and a user can observe the decision.
-        let own = own.filter(|own| own.ways.len() == 1 && own.rivals.is_empty());
+        // Hidden rows would decide between several access paths, and a user can observe the
+        // decision.
+        let own = own.filter(|own| own.paths.len() == 1 && own.alternatives.is_empty());
         let all = Ordered::by_filters(access, keys, &with_policies(access, filters), order)?;
-        let all = all.filter(|all| all.ways.len() == 1 && (all.rivals.is_empty() || own.is_some()));
-        let without_rivals = |mut all: Ordered<'a>| {
-            all.rivals.clear();
+        let all = all
+            .filter(|all| all.paths.len() == 1 && (all.alternatives.is_empty() || own.is_some()));
+        let without_alternatives = |mut all: Ordered<'a>| {
+            all.alternatives.clear();
             all
         };
-        Ok(all.map(without_rivals).or(own))
+        Ok(all.map(without_alternatives).or(own))
     }
 
     fn by_filters(
@@ -113,42 +115,49 @@ impl<'a> Ordered<'a> {
     ) -> Result<Option<Ordered<'a>>> {
         let choices = Choices::new(access, keys, filters)?;
         let sorting = Sorting { keys, order };
-        let mut ways = Vec::new();
-        for way in choices.ways(&|lookup, filters| sorting.of(lookup, filters).is_some()) {
+        let mut paths = Vec::new();
+        for path in choices.paths(&|lookup, filters| sorting.of(lookup, filters).is_some()) {
             let (mut runs, mut has_strays) = (Vec::new(), false);
             if order.is_any() {
-                runs.push(Path::rows(way.ranges()));
+                runs.push(Span::rows(path.ranges()));
             } else {
-                for (at, lookup) in way.0.iter().enumerate() {
-                    let sorted = sorting.of(lookup, &choices.filters_of(&way, at));
+                for (at, lookup) in path.0.iter().enumerate() {
+                    let sorted = sorting.of(lookup, &choices.filters_of(&path, at));
                     has_strays |= sorted.is_some_and(|sorted| sorted.has_strays);
                     runs.extend(sorted.into_iter().flat_map(|sorted| sorted.runs(lookup)));
                 }
             }
             if runs.len() <= 1 || (!has_strays && order.columns(access.table()).is_some()) {
-                ways.push((way, runs));
+                paths.push((path, runs));
             }
         }
-        let mut rivals = choices.helpful();
-        rivals.retain(|rival| !ways.iter().any(|(way, _)| way.replaces(rival)));
+        let mut alternatives = choices.helpful();
+        alternatives
+            .retain(|alternative| !paths.iter().any(|(path, _)| path.replaces(alternative)));
         // Nothing is gained by an order if a few keys find all rows.
-        let are_few = rivals.iter().any(|way| way.0.iter().all(Lookup::is_point));
-        Ok((!ways.is_empty() && !are_few).then_some(Ordered { ways, rivals }))
+        let are_few = alternatives
+            .iter()
+            .any(|path| path.0.iter().all(Lookup::is_point));
+        Ok((!paths.is_empty() && !are_few).then_some(Ordered {
+            paths,
+            alternatives,
+        }))
     }
 
-    /// Returns the names of the indexes of the most promising way, and of a search beside it.
+    /// Returns the names of the indexes of the most promising access path, and of a search beside
+    /// it.
     pub fn indexes(&self) -> Vec<String> {
-        let search = self.rivals.iter().find(|way| way.is_sifted());
-        let ways = std::iter::once(&self.ways[0].0).chain(search);
-        ways.flat_map(Way::indexes).collect()
+        let search = self.alternatives.iter().find(|path| path.is_search());
+        let paths = std::iter::once(&self.paths[0].0).chain(search);
+        paths.flat_map(AccessPath::indexes).collect()
     }
 
-    /// Returns a path with all rows in their order, if nothing else needs to be tried.
-    pub fn only_path(&self, filters: &[Expr], limit: usize) -> Option<Path> {
-        let ([(way, runs)], []) = (&self.ways[..], &self.rivals[..]) else {
+    /// Returns a span with all rows in their order, if nothing else needs to be tried.
+    pub fn only_span(&self, filters: &[Expr], limit: usize) -> Option<Span> {
+        let ([(path, runs)], []) = (&self.paths[..], &self.alternatives[..]) else {
             return None;
         };
-        let ([lookup], [run]) = (&way.0[..], &runs[..]) else {
+        let ([lookup], [run]) = (&path.0[..], &runs[..]) else {
             return None;
         };
         // Unless an index begins with a fixed value, another filter may reject most of the table.
@@ -157,7 +166,7 @@ impl<'a> Ordered<'a> {
             is_first || lookup.condition().contains(filter)
         };
         let suits = lookup.index.is_none() || lookup.listed > 0 || filters.iter().all(is_served);
-        suits.then(|| Path {
+        suits.then(|| Span {
             batch_rows: limit.clamp(1, BATCH_ROWS_MAX),
             ..run.clone()
         })
@@ -187,7 +196,7 @@ struct Sorted {
 
 impl Sorting<'_> {
     fn of(&self, lookup: &Lookup<'_>, filters: &[&Expr]) -> Option<Sorted> {
-        if lookup.sieve.is_some() {
+        if lookup.entry_filter.is_some() {
             return None;
         }
         let after = |fixed: usize| match self.order {
@@ -271,18 +280,18 @@ impl Sorting<'_> {
 }
 
 impl Sorted {
-    fn runs(self, lookup: &Lookup<'_>) -> Vec<Path> {
+    fn runs(self, lookup: &Lookup<'_>) -> Vec<Span> {
         let directed = |ranges: Vec<KeyRange>| match self.is_reverse {
-            true => Path::rows(ranges).reversed(),
-            false => Path::rows(ranges),
+            true => Span::rows(ranges).reversed(),
+            false => Span::rows(ranges),
         };
         let prefixes = lookup.prefixes.iter();
         match self.nulls_first {
             Some(first) => {
                 let (part, direction) = (&lookup.parts[lookup.listed], self.direction());
-                let run = |prefix: &Vec<u8>| Path {
+                let run = |prefix: &Vec<u8>| Span {
                     direction,
-                    ..Path::rows(apart(prefix, part, first))
+                    ..Span::rows(apart(prefix, part, first))
                 };
                 prefixes.map(run).collect()
             }

@@ -12,7 +12,7 @@ use types::value::Value;
 use super::bounds::{self, Allowed};
 use super::keys::{IndexKeys, KeyPart};
 use super::row_reader::RowAccess;
-use super::search::sieve::Sieve;
+use super::search::entry_filter::EntryFilter;
 use crate::limits::{LOOKUP_KEY_BYTES, RANGES_MAX};
 
 /// A lookup of at most this many unique values is preferred to all others.
@@ -70,7 +70,7 @@ pub struct Lookup<'a> {
     /// The limits for the first part that is not listed.
     pub limits: Vec<Allowed>,
     /// The conditions for the document or vector of a search index. The ranges ignore them.
-    pub sieve: Option<Arc<Sieve>>,
+    pub entry_filter: Option<Arc<EntryFilter>>,
     /// True if each prefix has at most one row.
     is_unique: bool,
 }
@@ -92,7 +92,7 @@ impl<'a> Lookup<'a> {
             listed: 0,
             single: 0,
             limits: Vec::new(),
-            sieve: None,
+            entry_filter: None,
             is_unique: !parts.is_empty() && index.is_none_or(|index| index.unique),
         };
         for (at, part) in parts.iter().enumerate() {
@@ -135,24 +135,24 @@ impl<'a> Lookup<'a> {
         lookup
     }
 
-    /// Adds the sieve that a search index needs. Returns `None` if the filters have none for it, or
-    /// if that needs more than `most` ranges.
-    pub fn sifted<'e>(
+    /// Adds the entry filter that a search index needs. Returns `None` if the filters have none for
+    /// it, or if that needs more than `most` ranges.
+    pub fn with_entry_filter<'e>(
         mut self,
         filters: impl IntoIterator<Item = &'e Expr>,
         most: usize,
     ) -> Option<Lookup<'a>> {
         if let Some(index) = self.index.filter(|index| index.searched.is_some()) {
-            let sieve = Sieve::of(index, filters)?;
+            let entry_filter = EntryFilter::of(index, filters)?;
             // Postings can only be found if all values before their lexemes are known.
-            if let Sieve::Words(words) = &*sieve
+            if let EntryFilter::Words(words) = &*entry_filter
                 && (self.listed < self.parts.len()
                     || self.prefixes.len() * words.count() > most
                     || total_bytes(&self.prefixes) * words.count() > most * LOOKUP_KEY_BYTES)
             {
                 return None;
             }
-            self.sieve = Some(sieve);
+            self.entry_filter = Some(entry_filter);
         }
         Some(self)
     }
@@ -194,7 +194,7 @@ impl<'a> Lookup<'a> {
 
     /// Returns true if the lookup may find fewer rows than the table has.
     pub fn helps(&self) -> bool {
-        !self.bounded().is_empty() || !self.condition().is_empty() || self.sieve.is_some()
+        !self.bounded().is_empty() || !self.condition().is_empty() || self.entry_filter.is_some()
     }
 
     /// Returns true if the lookup certainly finds very few rows.
@@ -208,7 +208,7 @@ impl<'a> Lookup<'a> {
         let is_direct = self.index.is_none();
         (
             self.is_point(),
-            self.listed + usize::from(self.sieve.is_some()),
+            self.listed + usize::from(self.entry_filter.is_some()),
             has_range,
             is_partial,
             is_direct,
@@ -225,8 +225,8 @@ impl<'a> Lookup<'a> {
         let mut condition = other.condition().iter();
         self.is_point()
             || (!other.is_point()
-                && self.sieve.is_none()
-                && other.sieve.is_none()
+                && self.entry_filter.is_none()
+                && other.entry_filter.is_none()
                 && are_among(&other.parts[..other.listed], &self.parts[..self.listed])
                 && are_among(other.bounded(), self.bounded())
                 && condition.all(|filter| self.condition().contains(filter)))

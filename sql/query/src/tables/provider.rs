@@ -13,11 +13,11 @@ use sql_functions::values::convert;
 use storage::Snapshot;
 use types::schema::Table;
 
+use super::access_paths;
 use super::keys::{TableKeys, bare};
 use super::row_reader::RowAccess;
 use super::scan::{Source, TableScan};
 use super::stored_rows::schema_of;
-use super::ways;
 
 /// A table in a snapshot. If its rows have owners, it contains those of one owner.
 #[derive(Clone)]
@@ -123,7 +123,7 @@ impl TableProvider for StoredTable {
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         let support = |filter: &&Expr| {
             let filter = bare(Expr::clone(filter), &self.table)?;
-            Ok(match ways::narrows(&self.keys, &filter) {
+            Ok(match access_paths::narrows(&self.keys, &filter) {
                 true => TableProviderFilterPushDown::Inexact,
                 false => TableProviderFilterPushDown::Unsupported,
             })

@@ -1,8 +1,8 @@
 //! Finds the keys of the rows that may pass some filters, in the order of the primary key.
 //!
 //! Users can observe which rows are read: in EXPLAIN, and by the rows on which their expressions
-//! fail. Under policies the result therefore has only the rows that all ways find, so that it does
-//! not depend on the hidden rows that decide the race.
+//! fail. Under policies the result therefore has only the rows that all access paths find, so that
+//! it does not depend on the hidden rows that decide the race.
 
 use datafusion::logical_expr::Expr;
 use sql_catalog::failure::Result;
@@ -12,12 +12,12 @@ use storage::{Direction, KeyRange, Snapshot};
 use types::schema::Table;
 use types::value::Value;
 
+use super::access_paths::{AccessPath, Choices};
 use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{self, Lookup};
-use super::race::{self, Runner};
+use super::race::{self, KeyCursor};
 use super::row_reader::RowAccess;
-use super::search::sieve;
-use super::ways::{Choices, Way};
+use super::search::entry_filter;
 use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX};
 
 /// An index that has found this many rows is given up if it finds a large part of the table.
@@ -53,14 +53,17 @@ pub fn row_ranges(
         return Ok(found);
     }
     // Most of the keys so far may belong to other users.
-    if let (Some(_), Some(best)) = (access.filter(), search.ways.first())
-        && let Some(ranges) = search.on_all_ways(&best.ranges())?
+    if let (Some(_), Some(best)) = (access.filter(), search.paths.first())
+        && let Some(ranges) = search.on_all_paths(&best.ranges())?
     {
         return Ok(search.found(best, ranges));
     }
-    let direct = search.ways.iter().find(|way| way.is_direct());
+    let direct = search.paths.iter().find(|path| path.is_direct());
     Ok(RowRanges {
-        ranges: direct.map_or_else(|| vec![KeyRange::prefix(&access.prefix())], Way::ranges),
+        ranges: direct.map_or_else(
+            || vec![KeyRange::prefix(&access.prefix())],
+            AccessPath::ranges,
+        ),
         indexes: Vec::new(),
     })
 }
@@ -89,11 +92,11 @@ pub fn with_policies(access: &RowAccess, filters: &[Expr]) -> Vec<Expr> {
 struct Search<'a> {
     read: &'a dyn Snapshot,
     access: &'a RowAccess,
-    /// The most promising way comes first.
-    ways: Vec<Way<'a>>,
+    /// The most promising access path comes first.
+    paths: Vec<AccessPath<'a>>,
 }
 
-/// The position of a way, and the keys of its rows.
+/// The position of an access path, and the keys of its rows.
 type Winner = (usize, Vec<Vec<u8>>);
 
 impl<'a> Search<'a> {
@@ -104,37 +107,49 @@ impl<'a> Search<'a> {
         filters: &[Expr],
     ) -> Result<Search<'a>> {
         if access.filter().is_none() {
-            let ways = Choices::new(access, keys, filters)?.helpful();
-            return Ok(Search { read, access, ways });
+            let paths = Choices::new(access, keys, filters)?.helpful();
+            return Ok(Search {
+                read,
+                access,
+                paths,
+            });
         }
         let table = access.table();
-        let is_plain = |way: &Way<'_>| way.0.iter().all(|of| columns(table, of).is_some());
-        let rank = |way: &Way<'_>| way.0.iter().map(Lookup::rank).min();
-        // Only a way with plain columns can be checked on a row, so any other one has no rival.
-        let alone = |ways: &[Way<'a>]| {
-            let mut best = ways.iter().take_while(|way| rank(way) == rank(&ways[0]));
-            best.find(|way| !is_plain(way)).cloned()
+        let is_plain = |path: &AccessPath<'_>| path.0.iter().all(|of| columns(table, of).is_some());
+        let rank = |path: &AccessPath<'_>| path.0.iter().map(Lookup::rank).min();
+        // Only an access path with plain columns can be checked on a row, so any other one has no
+        // alternative.
+        let alone = |paths: &[AccessPath<'a>]| {
+            let mut best = paths
+                .iter()
+                .take_while(|path| rank(path) == rank(&paths[0]));
+            best.find(|path| !is_plain(path)).cloned()
         };
-        // Hidden rows decide which surplus rows a sieve finds, so it always needs the check.
-        let helpful = |filters: &[Expr]| -> Result<Vec<Way<'a>>> {
-            let mut ways = Choices::new(access, keys, filters)?.helpful();
-            ways.retain(|way| !way.is_sifted() || is_plain(way));
-            Ok(ways)
+        // Hidden rows decide which surplus rows an entry filter finds, so it always needs the
+        // check.
+        let helpful = |filters: &[Expr]| -> Result<Vec<AccessPath<'a>>> {
+            let mut paths = Choices::new(access, keys, filters)?.helpful();
+            paths.retain(|path| !path.is_search() || is_plain(path));
+            Ok(paths)
         };
-        let mut ways = helpful(&with_policies(access, filters))?;
-        if !ways.iter().all(is_plain) {
+        let mut paths = helpful(&with_policies(access, filters))?;
+        if !paths.iter().all(is_plain) {
             let own = helpful(filters)?;
-            match alone(&ways).or_else(|| alone(&own)) {
-                Some(way) => ways = vec![way],
-                None => ways.retain(is_plain),
+            match alone(&paths).or_else(|| alone(&own)) {
+                Some(path) => paths = vec![path],
+                None => paths.retain(is_plain),
             }
         }
-        Ok(Search { read, access, ways })
+        Ok(Search {
+            read,
+            access,
+            paths,
+        })
     }
 
-    /// Returns `None` if no way ends within `most` keys, or if a scan is faster.
+    /// Returns `None` if no access path ends within `most` keys, or if a scan is faster.
     fn rows(&self, most: usize) -> Result<Option<RowRanges>> {
-        let alone = match &self.ways[..] {
+        let alone = match &self.paths[..] {
             [] => Some(vec![KeyRange::prefix(&self.access.prefix())]),
             [only] if only.is_direct() => Some(only.ranges()),
             _ => None,
@@ -143,11 +158,11 @@ impl<'a> Search<'a> {
             let indexes = Vec::new();
             return Ok(Some(RowRanges { ranges, indexes }));
         }
-        // A SERIALIZABLE transaction must not depend on the keys of the ways that lose.
-        let unrecorded = self.read.unrecorded().filter(|_| self.ways.len() > 1);
-        let all = (0..self.ways.len()).collect();
+        // A SERIALIZABLE transaction must not depend on the keys of the access paths that lose.
+        let unrecorded = self.read.unrecorded().filter(|_| self.paths.len() > 1);
+        let all = (0..self.paths.len()).collect();
         let winner = match self.race(unrecorded.unwrap_or(self.read), all, most)? {
-            Some((at, _)) if unrecorded.is_some() && !self.ways[at].is_direct() => {
+            Some((at, _)) if unrecorded.is_some() && !self.paths[at].is_direct() => {
                 self.race(self.read, vec![at], most)?
             }
             winner => winner,
@@ -155,52 +170,52 @@ impl<'a> Search<'a> {
         let Some((at, found)) = winner else {
             return Ok(None);
         };
-        let way = &self.ways[at];
-        let ranges = match way.is_direct() {
-            true => way.ranges(),
+        let path = &self.paths[at];
+        let ranges = match path.is_direct() {
+            true => path.ranges(),
             false => each_row(found),
         };
-        let may_vary = self.ways.len() > 1 || way.is_sifted();
+        let may_vary = self.paths.len() > 1 || path.is_search();
         let ranges = match self.access.filter().is_some() && may_vary {
-            true => self.on_all_ways(&ranges)?,
+            true => self.on_all_paths(&ranges)?,
             false => Some(ranges),
         };
-        Ok(ranges.map(|ranges| self.found(way, ranges)))
+        Ok(ranges.map(|ranges| self.found(path, ranges)))
     }
 
-    fn found(&self, way: &Way<'_>, ranges: Vec<KeyRange>) -> RowRanges {
-        let shown = self.access.filter().and(self.ways.first());
-        let indexes = shown.map_or_else(|| way.indexes(), Way::indexes);
+    fn found(&self, path: &AccessPath<'_>, ranges: Vec<KeyRange>) -> RowRanges {
+        let shown = self.access.filter().and(self.paths.first());
+        let indexes = shown.map_or_else(|| path.indexes(), AccessPath::indexes);
         RowRanges { ranges, indexes }
     }
 
-    /// Returns the first of the ways at these positions that ends.
+    /// Returns the first of the access paths at these positions that ends.
     fn race(
         &self,
         read: &dyn Snapshot,
-        mut ways: Vec<usize>,
+        mut paths: Vec<usize>,
         most: usize,
     ) -> Result<Option<Winner>> {
-        let runners = ways
+        let cursors = paths
             .iter()
-            .map(|at| Runner::new(self.access, &self.ways[*at]));
-        let mut runners: Vec<Runner> = runners.collect();
+            .map(|at| KeyCursor::new(self.access, &self.paths[*at]));
+        let mut cursors: Vec<KeyCursor> = cursors.collect();
         let mut done = 0;
-        while done <= most && ways.iter().any(|at| !self.ways[*at].is_direct()) {
+        while done <= most && paths.iter().any(|at| !self.paths[*at].is_direct()) {
             let count = race::turn(done).min(most + 1 - done);
-            if let Some(at) = race::winner(&mut runners, read, self.access.table(), count)? {
-                return Ok(Some((ways[at], runners.swap_remove(at).found)));
+            if let Some(at) = race::winner(&mut cursors, read, self.access.table(), count)? {
+                return Ok(Some((paths[at], cursors.swap_remove(at).found)));
             }
             if done + count > ESTIMATED_ROWS && self.access.filter().is_none() {
-                for at in (0..ways.len()).rev() {
-                    let way = &self.ways[ways[at]];
-                    let is_large = match way.is_sifted() {
-                        true => self.has_found_large_part(way, &runners[at].found)?,
-                        false => done <= ESTIMATED_ROWS && self.is_large_part(way)?,
+                for at in (0..paths.len()).rev() {
+                    let path = &self.paths[paths[at]];
+                    let is_large = match path.is_search() {
+                        true => self.has_found_large_part(path, &cursors[at].found)?,
+                        false => done <= ESTIMATED_ROWS && self.is_large_part(path)?,
                     };
                     if is_large {
-                        ways.remove(at);
-                        runners.remove(at);
+                        paths.remove(at);
+                        cursors.remove(at);
                     }
                 }
             }
@@ -209,9 +224,10 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Estimates by the sizes of files whether a way finds a large part of the owner's rows.
-    fn is_large_part(&self, way: &Way<'_>) -> Result<bool> {
-        let [lookup] = &way.0[..] else {
+    /// Estimates by the sizes of files whether an access path finds a large part of the owner's
+    /// rows.
+    fn is_large_part(&self, path: &AccessPath<'_>) -> Result<bool> {
+        let [lookup] = &path.0[..] else {
             return Ok(false);
         };
         if lookup.index.is_none() || !lookup.condition().is_empty() {
@@ -227,8 +243,8 @@ impl<'a> Search<'a> {
 
     /// Estimates by a sample whether a search has already found so many rows that a scan is faster.
     /// A scan that has to compute its documents never is.
-    fn has_found_large_part(&self, way: &Way<'_>, found: &[Vec<u8>]) -> Result<bool> {
-        let mut searched = way.0.iter().filter_map(|of| of.index?.searched.as_ref());
+    fn has_found_large_part(&self, path: &AccessPath<'_>, found: &[Vec<u8>]) -> Result<bool> {
+        let mut searched = path.0.iter().filter_map(|of| of.index?.searched.as_ref());
         if found.len() < ESTIMATED_ROWS || searched.any(|part| part.is_computed) {
             return Ok(false);
         }
@@ -252,13 +268,13 @@ impl<'a> Search<'a> {
         )
     }
 
-    /// Returns the visible rows in some ranges of rows or entries that all ways find. Returns
-    /// `None` beyond [`LOOKUP_ROWS_MAX`] such rows.
-    fn on_all_ways(&self, ranges: &[KeyRange]) -> Result<Option<Vec<KeyRange>>> {
+    /// Returns the visible rows in some ranges of rows or entries that all access paths find.
+    /// Returns `None` beyond [`LOOKUP_ROWS_MAX`] such rows.
+    fn on_all_paths(&self, ranges: &[KeyRange]) -> Result<Option<Vec<KeyRange>>> {
         let checks = self
-            .ways
+            .paths
             .iter()
-            .filter_map(|way| Check::new(self.access, way));
+            .filter_map(|path| Check::new(self.access, path));
         let checks: Vec<Check<'_>> = checks.collect();
         let needed = checks.iter().flat_map(|check| &check.indexes);
         let needed = needed.flat_map(|(_, columns)| columns).copied().collect();
@@ -286,19 +302,19 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Tests whether a way finds a row, without reading the entries of other rows.
+/// Tests whether an access path finds a row, without reading the entries of other rows.
 struct Check<'a> {
     access: &'a RowAccess,
     ranges: Vec<KeyRange>,
-    way: &'a Way<'a>,
+    path: &'a AccessPath<'a>,
     /// The indexes, each with the positions of its columns.
     indexes: Vec<(&'a IndexKeys, Vec<usize>)>,
 }
 
 impl<'a> Check<'a> {
-    fn new(access: &'a RowAccess, way: &'a Way<'a>) -> Option<Check<'a>> {
+    fn new(access: &'a RowAccess, path: &'a AccessPath<'a>) -> Option<Check<'a>> {
         let mut indexes: Vec<(&IndexKeys, Vec<usize>)> = Vec::new();
-        for lookup in &way.0 {
+        for lookup in &path.0 {
             if let Some(index) = lookup.index
                 && !indexes.iter().any(|(known, _)| known.id == index.id)
             {
@@ -307,8 +323,8 @@ impl<'a> Check<'a> {
         }
         Some(Check {
             access,
-            ranges: way.ranges(),
-            way,
+            ranges: path.ranges(),
+            path,
             indexes,
         })
     }
@@ -320,7 +336,7 @@ impl<'a> Check<'a> {
                 encoding::put_ordered(&mut entry, &values[*at], part.order);
             }
             if contain(&self.ranges, &entry)
-                && (index.searched.is_none() || self.sifts(read, entry, key)?)
+                && (index.searched.is_none() || self.has_entry(read, entry, key)?)
             {
                 return Ok(true);
             }
@@ -328,15 +344,20 @@ impl<'a> Check<'a> {
         Ok(contain(&self.ranges, key))
     }
 
-    /// Returns true if a row has an entry that begins with `head`, and a sieve admits it.
-    fn sifts(&self, read: &dyn Snapshot, mut head: Vec<u8>, row: &[u8]) -> Result<bool> {
+    /// Returns true if a row has an entry that begins with `head`, and an entry filter admits it.
+    fn has_entry(&self, read: &dyn Snapshot, mut head: Vec<u8>, row: &[u8]) -> Result<bool> {
         head.extend_from_slice(&row[self.access.prefix().len()..]);
         let Some(stored) = read.get(&head)? else {
             return Ok(false);
         };
-        let payload = sieve::entry(&head, &stored)?.payload;
-        let mut lookups = self.way.0.iter().filter(|lookup| lookup.contains(&head));
-        Ok(lookups.any(|lookup| lookup.sieve.iter().all(|sieve| sieve.admits(payload))))
+        let payload = entry_filter::entry(&head, &stored)?.payload;
+        let mut lookups = self.path.0.iter().filter(|lookup| lookup.contains(&head));
+        Ok(lookups.any(|lookup| {
+            lookup
+                .entry_filter
+                .iter()
+                .all(|entry_filter| entry_filter.admits(payload))
+        }))
     }
 }
 
@@ -349,7 +370,7 @@ fn columns(table: &Table, lookup: &Lookup<'_>) -> Option<Vec<usize>> {
         columns.position(|column| !part.is_computed && column.name == named.name)
     };
     let positions: Option<Vec<usize>> = lookup.parts.iter().map(position).collect();
-    positions.filter(|_| lookup.condition().is_empty() || lookup.sieve.is_some())
+    positions.filter(|_| lookup.condition().is_empty() || lookup.entry_filter.is_some())
 }
 
 /// Returns true if a key is in one of the ranges, which are sorted and do not overlap.

@@ -26,7 +26,7 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// The keys that a scan reads.
 #[derive(Clone, Debug)]
-pub struct Path {
+pub struct Span {
     /// The ranges of rows or of index entries, in the order in which they are read.
     pub ranges: Vec<KeyRange>,
     pub direction: Direction,
@@ -35,25 +35,25 @@ pub struct Path {
     pub batch_rows: usize,
 }
 
-impl Path {
-    /// Returns the path that reads these ranges in the order of their keys.
-    pub fn rows(ranges: Vec<KeyRange>) -> Path {
-        Path {
+impl Span {
+    /// Returns the span that reads these ranges in the order of their keys.
+    pub fn rows(ranges: Vec<KeyRange>) -> Span {
+        Span {
             ranges,
             direction: Direction::Forward,
             batch_rows: BATCH_ROWS_MAX,
         }
     }
 
-    /// Returns the path that reads the same keys in the opposite order.
-    pub fn reversed(&self) -> Path {
-        let mut path = self.clone();
-        path.ranges.reverse();
-        path.direction = match self.direction {
+    /// Returns the span that reads the same keys in the opposite order.
+    pub fn reversed(&self) -> Span {
+        let mut span = self.clone();
+        span.ranges.reverse();
+        span.direction = match self.direction {
             Direction::Forward => Direction::Reverse,
             Direction::Reverse => Direction::Forward,
         };
-        path
+        span
     }
 }
 
@@ -76,15 +76,15 @@ impl FoundRow {
     }
 }
 
-/// Reads the rows on a path, in order.
+/// Reads the rows on a span, in order.
 pub struct Reader {
     read: Arc<dyn Snapshot>,
     rows: RowReader,
     /// Positions in the table of the columns of the batches.
     projection: Vec<usize>,
-    /// The path. The next range to read is last.
-    path: Path,
-    /// The rows that come before those on the path. The next one is last.
+    /// The span. The next range to read is last.
+    span: Span,
+    /// The rows that come before those on the span. The next one is last.
     found: Vec<FoundRow>,
     /// The keys of rows to leave out.
     skipped: Option<Arc<HashSet<Vec<u8>>>>,
@@ -104,17 +104,17 @@ impl Reader {
         read: Arc<dyn Snapshot>,
         access: RowAccess,
         projection: Vec<usize>,
-        mut path: Path,
+        mut span: Span,
         limit: Option<usize>,
         schema: SchemaRef,
     ) -> Result<Reader> {
-        path.ranges.reverse();
+        span.ranges.reverse();
         let rows = access.reader(&*read).map_err(external)?;
         Ok(Reader {
             read,
             rows: rows.only(projection.clone()).map_err(external)?,
             projection,
-            path,
+            span,
             found: Vec::new(),
             skipped: None,
             limit_left: limit.unwrap_or(usize::MAX),
@@ -145,7 +145,7 @@ impl Reader {
             values: vec![Value::Null; columns.len()],
             rows: 0,
             bytes: 0,
-            rows_max: self.path.batch_rows.min(self.limit_left),
+            rows_max: self.span.batch_rows.min(self.limit_left),
         };
         while !batch.is_full()
             && let Some(row) = self.found.pop()
@@ -155,13 +155,13 @@ impl Reader {
             self.add_found(&key, &stored, &mut batch)?;
         }
         while !batch.is_full()
-            && let Some(mut range) = self.path.ranges.pop()
+            && let Some(mut range) = self.span.ranges.pop()
         {
             let read = || self.read_range(&range, &mut batch);
             let Some(mut next) = storage::rocks::continue_scan(self.scanned_bytes, read)? else {
                 continue;
             };
-            match self.path.direction {
+            match self.span.direction {
                 Direction::Forward => range.start = next,
                 Direction::Reverse => {
                     // The end of a range is exclusive, and this key has not been read yet.
@@ -169,7 +169,7 @@ impl Reader {
                     range.end = Some(next);
                 }
             }
-            self.path.ranges.push(range);
+            self.span.ranges.push(range);
             break;
         }
         self.scanned_bytes += batch.bytes;
@@ -177,10 +177,10 @@ impl Reader {
         if rows == 0 {
             return Ok(None);
         }
-        self.path.batch_rows = (self.path.batch_rows * 2).min(BATCH_ROWS_MAX);
+        self.span.batch_rows = (self.span.batch_rows * 2).min(BATCH_ROWS_MAX);
         self.limit_left -= rows;
         if self.limit_left == 0 {
-            self.path.ranges.clear();
+            self.span.ranges.clear();
         }
         let columns = builders.into_iter().zip(self.schema.fields());
         let arrays = columns.map(|(builder, of)| lists::with_enum_values(builder.finish(), of));
@@ -196,7 +196,7 @@ impl Reader {
         let mut outcome = Ok(None);
         let visited = self
             .read
-            .visit(range, self.path.direction, &mut |key, stored| {
+            .visit(range, self.span.direction, &mut |key, stored| {
                 outcome = match batch.is_full() {
                     true => Ok(Some(key.to_vec())),
                     false => self.add_found(key, stored, batch).map(|()| None),

@@ -1,4 +1,4 @@
-//! Runs a part of a query for one portion of a table after the other, until it has enough rows.
+//! Runs a part of a query for one batch of a table after the other, until it has enough rows.
 //!
 //! [`super::first_rows`] puts a [`FirstRows`] into the logical plan, and [`Planner`] converts it to
 //! the operator [`Rounds`].
@@ -254,7 +254,7 @@ impl ExecutionPlan for Rounds {
             rows: None,
             context,
         };
-        let rows = running.start(scan, running.portion())?;
+        let rows = running.start(scan, running.batch())?;
         let running = Running {
             rows: Some(rows),
             ..running
@@ -281,8 +281,8 @@ struct Running {
 }
 
 impl Running {
-    fn portion(&self) -> Source {
-        Source::Portion(Arc::clone(&self.first), Arc::clone(&self.progress))
+    fn batch(&self) -> Source {
+        Source::Batch(Arc::clone(&self.first), Arc::clone(&self.progress))
     }
 
     fn start(&self, scan: &TableScan, source: Source) -> Result<SendableRecordBatchStream> {
@@ -293,23 +293,23 @@ impl Running {
     /// Returns the rows of the table for the next round, or `None` if no more are needed.
     fn next_source(&self) -> Option<Source> {
         let mut progress = lock(&self.progress);
-        // If no operator has asked for the portion, the result does not depend on the table.
+        // If no operator has asked for the batch, the result does not depend on the table.
         let is_taken = std::mem::take(&mut progress.is_taken);
         let has_enough = progress.found >= self.first.limit;
-        let (has_ended, is_too_long) = match (&progress.nearest, &progress.feed) {
+        let (has_ended, is_too_long) = match (&progress.nearest, &progress.cursor) {
             (Some(nearest), _) => (nearest.has_ended, nearest.is_too_long()),
-            (_, Some((feed, _))) => (has_enough || feed.has_ended(), feed.is_too_long()),
+            (_, Some((cursor, _))) => (has_enough || cursor.has_ended(), cursor.is_too_long()),
             (None, None) => return None,
         };
         if !is_taken || has_ended {
             return None;
         }
         if (self.is_repeated || has_enough) && !is_too_long {
-            return Some(self.portion());
+            return Some(self.batch());
         }
         let seen = match progress.nearest.take() {
             Some(nearest) => nearest.seen,
-            None => progress.feed.take()?.0.into_seen(),
+            None => progress.cursor.take()?.0.into_seen(),
         };
         Some(Source::Rest(Arc::new(seen)))
     }

@@ -24,13 +24,13 @@ use sql_functions::values::convert;
 use storage::{Direction, KeyRange};
 use types::schema::Table;
 
-use super::feed::{Feed, Places};
+use super::access_paths::{AccessPath, Choices, all_keys};
 use super::index_order::{Order, Ordered};
+use super::ordered_cursor::{OrderedCursor, Places};
 use super::provider::StoredTable;
 use super::ranges;
-use super::reader::{FoundRow, Path, Reader};
+use super::reader::{FoundRow, Reader, Span};
 use super::search::nearest::{Approach, Nearest};
-use super::ways::{Choices, Way, all_keys};
 use crate::corrections::failure::boxed;
 use crate::limits::RANGES_MAX;
 
@@ -45,18 +45,18 @@ pub struct First {
     pub vector: Option<Expr>,
 }
 
-/// The state of a query that reads a table in portions; see [`super::rounds`].
+/// The state of a query that reads a table in batches; see [`super::rounds`].
 #[derive(Default)]
 pub struct Progress {
-    /// `None` before the first portion, and if no key has the order.
-    pub feed: Option<(Feed, Places)>,
+    /// `None` before the first batch, and if no key has the order.
+    pub cursor: Option<(OrderedCursor, Places)>,
     /// The value of [`First::vector`].
     pub vector: Option<ScalarValue>,
-    /// Takes the place of the feed if the order is by a distance.
+    /// Takes the place of the cursor if the order is by a distance.
     pub nearest: Option<Nearest>,
     /// Number of rows that the query has returned.
     pub found: usize,
-    /// True if the scan has taken the portion of this round.
+    /// True if the scan has taken the batch of this round.
     pub is_taken: bool,
 }
 
@@ -70,12 +70,12 @@ pub fn lock(progress: &Mutex<Progress>) -> MutexGuard<'_, Progress> {
 pub enum Source {
     /// Those that may pass the filters, in the order of the primary key.
     Filters,
-    /// Those on a path, in its order, which the query depends on. The names are those of indexes.
-    Path(Path, Vec<String>),
+    /// Those on a span, in its order, which the query depends on. The names are those of indexes.
+    Span(Span, Vec<String>),
     /// The same rows as [`Source::Filters`], unless the operator that has this value replaces it.
     First(Arc<First>),
     /// The next of the first rows.
-    Portion(Arc<First>, Arc<Mutex<Progress>>),
+    Batch(Arc<First>, Arc<Mutex<Progress>>),
     /// Those that may pass the filters and do not have these keys.
     Rest(Arc<HashSet<Vec<u8>>>),
     /// Exactly these rows.
@@ -169,16 +169,16 @@ impl TableScan {
     /// Returns true if further filters can change the rows: the scan has neither a limit nor
     /// certain rows.
     pub(super) fn is_changeable(&self) -> bool {
-        !matches!(self.stored.source, Source::Path(..) | Source::Found(_)) && self.limit.is_none()
+        !matches!(self.stored.source, Source::Span(..) | Source::Found(_)) && self.limit.is_none()
     }
 
-    /// Returns the ways that may find fewer rows than the table has.
-    pub(super) fn ways(&self) -> Result<Vec<Way<'_>>> {
+    /// Returns the access paths that may find fewer rows than the table has.
+    pub(super) fn paths(&self) -> Result<Vec<AccessPath<'_>>> {
         let choices = Choices::new(&self.stored.access, &self.stored.keys, &self.filters);
         Ok(choices.map_err(boxed)?.helpful())
     }
 
-    /// Returns the ways that have an order.
+    /// Returns the access paths that have an order.
     pub(super) fn ordered(&self, filters: &[Expr], order: &Order) -> Result<Option<Ordered<'_>>> {
         Ordered::new(&self.stored.access, &self.stored.keys, filters, order).map_err(boxed)
     }
@@ -192,24 +192,24 @@ impl TableScan {
         Approach::new(access, keys, &self.filters, &terms[0]).map_err(boxed)
     }
 
-    /// Returns the number of rows that the query needs, if the scan returns only a portion.
-    pub(super) fn portion(&self) -> Result<Option<usize>> {
-        let Source::Portion(first, progress) = &self.stored.source else {
+    /// Returns the number of rows that the query needs, if the scan returns only a batch.
+    pub(super) fn batch(&self) -> Result<Option<usize>> {
+        let Source::Batch(first, progress) = &self.stored.source else {
             return Ok(None);
         };
         if self.approach(first)?.is_some() {
             // Even the first row costs a pass over all codes.
             return Ok(Some(first.limit.max(RANGES_MAX / 2)));
         }
-        let has_feed = lock(progress).feed.is_some();
-        let has_order = has_feed || self.ordered(&self.filters, &first.order)?.is_some();
+        let has_cursor = lock(progress).cursor.is_some();
+        let has_order = has_cursor || self.ordered(&self.filters, &first.order)?.is_some();
         Ok(has_order.then_some(first.limit))
     }
 
     /// Returns true if the scan has no keys for its filters. With `counts_policies`, it must have
     /// none for its policies either.
     pub(super) fn is_whole(&self, counts_policies: bool) -> Result<bool> {
-        if self.is_narrowed || !self.is_changeable() || self.portion()?.is_some() {
+        if self.is_narrowed || !self.is_changeable() || self.batch()?.is_some() {
             return Ok(false);
         }
         let StoredTable { access, keys, .. } = &self.stored;
@@ -247,26 +247,22 @@ impl TableScan {
     }
 
     /// Returns the keys of all rows that may pass the filters, and the indexes that found them.
-    fn path(&self) -> Result<(Path, Vec<String>)> {
+    fn span(&self) -> Result<(Span, Vec<String>)> {
         let stored = &self.stored;
-        if let Source::Path(path, indexes) = &stored.source {
-            return Ok((path.clone(), indexes.clone()));
+        if let Source::Span(span, indexes) = &stored.source {
+            return Ok((span.clone(), indexes.clone()));
         }
         let found = ranges::row_ranges(&*stored.read, &stored.access, &stored.keys, &self.filters);
         let found = found.map_err(boxed)?;
-        let path = Path::rows(found.ranges);
+        let span = Span::rows(found.ranges);
         Ok(match self.is_reversed {
-            true => (path.reversed(), found.indexes),
-            false => (path, found.indexes),
+            true => (span.reversed(), found.indexes),
+            false => (span, found.indexes),
         })
     }
 
-    /// Returns the next portion, or `None` if no key has the order.
-    fn next_portion(
-        &self,
-        first: &First,
-        progress: &mut Progress,
-    ) -> Result<Option<Vec<FoundRow>>> {
+    /// Returns the next batch, or `None` if no key has the order.
+    fn next_batch(&self, first: &First, progress: &mut Progress) -> Result<Option<Vec<FoundRow>>> {
         let read = &*self.stored.read;
         progress.is_taken = true;
         if let Some(vector) = progress.vector.take()
@@ -279,35 +275,35 @@ impl TableScan {
             let rows = progress.nearest.as_mut().map(|of| of.next_rows(read));
             return rows.transpose().map_err(boxed);
         }
-        if progress.feed.is_none()
+        if progress.cursor.is_none()
             && let Some(ordered) = self.ordered(&self.filters, &first.order)?
-            && let Some(feed) = Feed::new(read, &self.stored.access, ordered)
+            && let Some(cursor) = OrderedCursor::new(read, &self.stored.access, ordered)
         {
             let places = Places::new(read, &self.stored.access, &first.order).map_err(boxed)?;
-            progress.feed = Some((feed, places));
+            progress.cursor = Some((cursor, places));
         }
-        let Some((feed, places)) = &mut progress.feed else {
+        let Some((cursor, places)) = &mut progress.cursor else {
             return Ok(None);
         };
-        let rows = feed.next_rows(read, places, progress.found, first.limit);
+        let rows = cursor.next_rows(read, places, progress.found, first.limit);
         rows.map(Some).map_err(boxed)
     }
 
     fn reader(&self) -> Result<Reader> {
         let found = match &self.stored.source {
             Source::Found(rows) => Some(Vec::clone(rows)),
-            Source::Portion(first, progress) => self.next_portion(first, &mut lock(progress))?,
+            Source::Batch(first, progress) => self.next_batch(first, &mut lock(progress))?,
             _ => None,
         };
-        let path = match found {
-            Some(_) => Path::rows(Vec::new()),
-            None => self.path()?.0,
+        let span = match found {
+            Some(_) => Span::rows(Vec::new()),
+            None => self.span()?.0,
         };
         let reader = Reader::new(
             Arc::clone(&self.stored.read),
             self.stored.access.clone(),
             self.projection.clone(),
-            path,
+            span,
             self.limit,
             Arc::clone(&self.schema),
         )?;
@@ -331,16 +327,16 @@ impl TableScan {
         if let Source::First(first) = &self.stored.source
             && let Some(approach) = self.approach(first)?
         {
-            return Ok(named(Way(vec![approach.lookup]).indexes()) + ", first_rows");
+            return Ok(named(AccessPath(vec![approach.lookup]).indexes()) + ", first_rows");
         }
-        let ((path, indexes), access) = (self.path()?, &self.stored.access);
-        let rows = match path.ranges == [KeyRange::prefix(&access.prefix())] {
+        let ((span, indexes), access) = (self.span()?, &self.stored.access);
+        let rows = match span.ranges == [KeyRange::prefix(&access.prefix())] {
             true => "all_rows".to_owned(),
             // An index has also found hidden rows, whose number must stay secret.
             false if access.filter().is_some() => "some_rows".to_owned(),
-            false => format!("key_ranges={}", path.ranges.len()),
+            false => format!("key_ranges={}", span.ranges.len()),
         };
-        let direction = match path.direction {
+        let direction = match span.direction {
             Direction::Forward => "",
             Direction::Reverse => ", reverse",
         };

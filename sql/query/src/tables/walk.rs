@@ -1,4 +1,4 @@
-//! Reads the keys on a path in parts.
+//! Reads the keys on a span in parts.
 
 use std::ops::ControlFlow;
 
@@ -6,12 +6,12 @@ use sql_catalog::failure::Result;
 use sql_catalog::work;
 use storage::{Direction, KeyRange, Read};
 
-use super::reader::Path;
+use super::reader::Span;
 
 /// Receives a key and its stored value.
 type Each<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
-/// A path that is read in parts.
+/// A span that is read in parts.
 pub struct Walk {
     /// The remaining ranges. The next one is last.
     ranges: Vec<KeyRange>,
@@ -19,11 +19,11 @@ pub struct Walk {
 }
 
 impl Walk {
-    pub fn new(mut path: Path) -> Walk {
-        path.ranges.reverse();
+    pub fn new(mut span: Span) -> Walk {
+        span.ranges.reverse();
         Walk {
-            ranges: path.ranges,
-            direction: path.direction,
+            ranges: span.ranges,
+            direction: span.direction,
         }
     }
 

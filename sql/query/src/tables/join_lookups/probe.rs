@@ -1,8 +1,8 @@
 //! Looks up only the first partners of each outer row, as for EXISTS, `max` and a LATERAL subquery
 //! with a LIMIT.
 //!
-//! Each outer row has its own [`Feed`]. The inner side of the join runs for their portions, until
-//! each outer row has enough partners. The join itself then gets all these portions.
+//! Each outer row has its own [`OrderedCursor`]. The inner side of the join runs for their batches,
+//! until each outer row has enough partners. The join itself then gets all these batches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::corrections::failure::boxed;
 use crate::guards::checkpoints;
 use crate::limits::{FIRST_ROWS_MAX, LOOKUP_ROWS_MAX, OUTER_ROWS_MAX, RANGES_MAX};
 use crate::tables::bounds::bounds;
-use crate::tables::feed::{Feed, Places};
+use crate::tables::ordered_cursor::{OrderedCursor, Places};
 use crate::tables::ranges::with_policies;
 use crate::tables::reader::FoundRow;
 use crate::tables::scan::{First, Plan, Source, TableScan};
@@ -38,11 +38,11 @@ const FILTER_PARTS_MAX: usize = 1_000_000;
 /// An outer row that needs more partners.
 struct Seeker {
     row: usize,
-    feed: Feed,
+    cursor: OrderedCursor,
     found: usize,
 }
 
-/// Outer rows whose portions may contain partners of each other. They must run one after the other,
+/// Outer rows whose batches may contain partners of each other. They must run one after the other,
 /// because a partner counts only if all earlier ones have been read.
 type Lane = Vec<Seeker>;
 
@@ -74,27 +74,27 @@ impl Probe<'_, '_> {
         let places = Places::new(read, &scan.stored.access, &self.first.order).map_err(boxed)?;
         let mut all = Collected::default();
         for _ in 0..RUNS_MAX {
-            let (mut portions, mut running) = (Vec::new(), HashMap::new());
+            let (mut batches, mut running) = (Vec::new(), HashMap::new());
             for (at, lane) in lanes.iter_mut().enumerate() {
-                while portions.len() < FIRST_ROWS_MAX / 2
+                while batches.len() < FIRST_ROWS_MAX / 2
                     && let Some(seeker) = lane.last_mut()
                 {
-                    if seeker.feed.is_too_long() || all.count > LOOKUP_ROWS_MAX {
+                    if seeker.cursor.is_too_long() || all.count > LOOKUP_ROWS_MAX {
                         return Ok(None);
                     }
-                    let rows = seeker.feed.next_rows(read, &places, seeker.found, limit);
+                    let rows = seeker.cursor.next_rows(read, &places, seeker.found, limit);
                     let rows = rows.map_err(boxed)?;
                     all.add(&rows, scan.stored.table.is_relayed());
-                    if !seeker.feed.has_ended() {
+                    if !seeker.cursor.has_ended() {
                         running.insert(row_of(&keys, seeker.row)?, (at, seeker.row));
-                        portions.extend(rows);
+                        batches.extend(rows);
                         break;
                     }
                     lane.pop();
                 }
             }
-            if !portions.is_empty() {
-                let round = scan.with_source(Source::Found(Arc::new(portions)));
+            if !batches.is_empty() {
+                let round = scan.with_source(Source::Found(Arc::new(batches)));
                 let round = reset_plan_states(scan.replace(side, round)?)?;
                 let mut rows = checkpoints::unobserved(&round).execute(0, Arc::clone(context))?;
                 while let Some(batch) = rows.try_next().await? {
@@ -143,7 +143,7 @@ impl Probe<'_, '_> {
         let conditions = Conditions::of_join(self.join, self.inner);
         let values = conditions.with_rows(self.outer);
         let own = values.of_scan(scan);
-        // The comparisons that all rows in the portions of every seeker satisfy.
+        // The comparisons that all rows in the batches of every seeker satisfy.
         let mut fixed = own.clone();
         fixed.retain(|at| conditions.comparisons[*at].is_key);
         let columns = Vec::from_iter(own.iter().map(|at| values.column(*at)));
@@ -156,9 +156,9 @@ impl Probe<'_, '_> {
             let Some(ordered) = scan.ordered(&filters, &self.first.order)? else {
                 return Ok(None);
             };
-            let sorted = || ordered.ways.iter().flat_map(|(way, _)| &way.0);
+            let sorted = || ordered.paths.iter().flat_map(|(path, _)| &path.0);
             let is_narrowed = sorted()
-                .chain(ordered.rivals.iter().flat_map(|way| &way.0))
+                .chain(ordered.alternatives.iter().flat_map(|path| &path.0))
                 .any(|lookup| lookup.bounded().iter().any(|of| columns.contains(&of.expr)));
             if !is_narrowed {
                 return Ok(None);
@@ -169,12 +169,13 @@ impl Probe<'_, '_> {
                 }
                 _ => false,
             });
-            let Some(feed) = Feed::new(&*scan.stored.read, &scan.stored.access, ordered) else {
+            let Some(cursor) = OrderedCursor::new(&*scan.stored.read, &scan.stored.access, ordered)
+            else {
                 return Ok(None);
             };
             seekers.push(Seeker {
                 row,
-                feed,
+                cursor,
                 found: 0,
             });
         }
@@ -250,7 +251,7 @@ fn filter_parts(scan: &TableScan) -> Result<usize> {
     Ok(parts)
 }
 
-/// The rows of all portions.
+/// The rows of all batches.
 #[derive(Default)]
 struct Collected {
     rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,

@@ -13,7 +13,7 @@ use super::joins::{Join, LEFT, RIGHT};
 use crate::corrections::failure::boxed;
 use crate::limits::{OUTER_ROWS_MAX, RANGES_MAX};
 use crate::tables::lookups::Lookup;
-use crate::tables::race::{self, Runner};
+use crate::tables::race::{self, KeyCursor};
 use crate::tables::scan::{First, Plan, TableScan};
 
 fn can_narrow(join: &Join<'_>, side: usize) -> bool {
@@ -48,7 +48,7 @@ fn is_worth_probes([outer, inner]: [&Plan; 2], first: &Arc<First>) -> Result<boo
 
 fn smaller(sides: [&Plan; 2]) -> Result<usize> {
     for (side, other) in [(LEFT, RIGHT), (RIGHT, LEFT)] {
-        let Some(limit) = portion(sides[side])? else {
+        let Some(limit) = batch(sides[side])? else {
             continue;
         };
         // Only a very small partner finds the first rows sooner than their order does.
@@ -129,18 +129,18 @@ fn has_many_rows(plan: &Plan) -> Result<bool> {
     else {
         return Ok(false);
     };
-    let ways = scan.ways()?;
-    Ok(!ways.iter().any(|way| way.0.iter().all(Lookup::is_point)))
+    let paths = scan.paths()?;
+    Ok(!paths.iter().any(|path| path.0.iter().all(Lookup::is_point)))
 }
 
-/// Returns the number of rows that the query needs, if a scan of the plan returns only a portion.
-fn portion(plan: &Plan) -> Result<Option<usize>> {
+/// Returns the number of rows that the query needs, if a scan of the plan returns only a batch.
+fn batch(plan: &Plan) -> Result<Option<usize>> {
     if let Some(scan) = plan.downcast_ref::<TableScan>() {
-        return scan.portion();
+        return scan.batch();
     }
     let mut inputs = plan.children().into_iter();
     inputs
-        .find_map(|input| portion(input).transpose())
+        .find_map(|input| batch(input).transpose())
         .transpose()
 }
 
@@ -150,8 +150,8 @@ fn is_by_key(plan: &Plan) -> Result<bool> {
         let Some(scan) = node.downcast_ref::<TableScan>() else {
             return Ok(false);
         };
-        let ways = scan.ways()?;
-        let mut lookups = ways.iter().flat_map(|way| &way.0);
+        let paths = scan.paths()?;
+        let mut lookups = paths.iter().flat_map(|path| &path.0);
         Ok(lookups.any(|of| of.is_point() || (of.index.is_none() && of.listed > 0)))
     })
 }
@@ -195,7 +195,7 @@ fn extent(plan: &Plan, counts_policies: bool) -> Result<Extent> {
 /// Measures the shortest scan of a plan.
 #[derive(Default)]
 struct Gauge<'p> {
-    scans: Vec<(&'p TableScan, Vec<Runner>)>,
+    scans: Vec<(&'p TableScan, Vec<KeyCursor>)>,
     /// True if the plan has a limit, or reads something other than a table.
     is_small: bool,
 }
@@ -210,12 +210,13 @@ impl<'p> Gauge<'p> {
                 Some(scan) if !scan.is_changeable() => gauge.is_small = true,
                 Some(scan) if scan.stored.access.filter().is_some() => return Ok(None),
                 Some(scan) => {
-                    let (access, ways) = (&scan.stored.access, scan.ways()?);
-                    let mut runners = Vec::from_iter(ways.iter().map(|of| Runner::new(access, of)));
-                    if runners.is_empty() {
-                        runners.push(Runner::whole(access));
+                    let (access, paths) = (&scan.stored.access, scan.paths()?);
+                    let mut cursors =
+                        Vec::from_iter(paths.iter().map(|of| KeyCursor::new(access, of)));
+                    if cursors.is_empty() {
+                        cursors.push(KeyCursor::whole(access));
                     }
-                    gauge.scans.push((scan, runners));
+                    gauge.scans.push((scan, cursors));
                 }
                 None if plan.children().is_empty() => gauge.is_small = true,
                 None => pending.extend(plan.children()),
@@ -229,10 +230,10 @@ impl<'p> Gauge<'p> {
         if self.is_small {
             return Ok(true);
         }
-        for (scan, runners) in &mut self.scans {
+        for (scan, cursors) in &mut self.scans {
             // The result of the query does not depend on these keys.
             let (read, table) = (&*scan.stored.read, &scan.stored.table);
-            let winner = race::winner(runners, read.unrecorded().unwrap_or(read), table, count);
+            let winner = race::winner(cursors, read.unrecorded().unwrap_or(read), table, count);
             if winner.map_err(boxed)?.is_some() {
                 return Ok(true);
             }

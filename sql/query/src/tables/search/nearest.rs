@@ -1,10 +1,10 @@
-//! Returns the rows of a table in portions, in the order of the best score that their codes allow.
+//! Returns the rows of a table in batches, in the order of the best score that their codes allow.
 //!
 //! The query itself filters and joins them, and reports the exact scores of its rows. The search
 //! ends when no other row can reach the last one that the query needs.
 //!
-//! Portions count only visible rows, and a code depends only on its own row. Hidden rows therefore
-//! change neither the portions nor their number.
+//! Batches count only visible rows, and a code depends only on its own row. Hidden rows therefore
+//! change neither the batches nor their number.
 
 use std::collections::{BinaryHeap, HashSet};
 use std::sync::Arc;
@@ -18,27 +18,27 @@ use storage::{KeyRange, Snapshot};
 use types::schema::KeyOrder;
 
 use super::codes::Estimate;
+use super::entry_filter::{EntryFilter, entry};
 use super::scores::{Formula, Score};
-use super::sieve::{Sieve, entry};
-use super::sifting::CODES_PER_ROW;
+use super::search_cursor::CODES_PER_ROW;
 use crate::limits::{FIRST_ROWS_MAX, LOOKUP_ROWS_MAX};
+use crate::tables::access_paths::{AccessPath, Choices};
 use crate::tables::implied;
 use crate::tables::keys::TableKeys;
 use crate::tables::lookups::{Lookup, PartBounds};
-use crate::tables::race::{self, Runner};
+use crate::tables::race::{self, KeyCursor};
 use crate::tables::ranges::with_policies;
-use crate::tables::reader::{FoundRow, Path};
+use crate::tables::reader::{FoundRow, Span};
 use crate::tables::row_reader::{RowAccess, RowReader};
 use crate::tables::walk::Walk;
-use crate::tables::ways::{Choices, Way};
 
 /// Number of candidates that the first pass over the codes keeps, besides four for each wanted row.
 const FIRST_CANDIDATES: usize = 1_024;
 /// Each further pass keeps this many times as many, up to [`LOOKUP_ROWS_MAX`].
 const GROWTH: usize = 32;
-/// Size of the rows of a portion that stay in memory. The others are read again.
+/// Size of the rows of a batch that stay in memory. The others are read again.
 const KEPT_MAX_BYTES: usize = 16 << 20;
-/// A portion that only has to confirm the best rows may have at least this many.
+/// A batch that only has to confirm the best rows may have at least this many.
 const CONFIRMING_ROWS: usize = 32;
 
 /// The index by which a scan can find its nearest rows. Choosing it reads no data.
@@ -46,8 +46,8 @@ pub struct Approach<'a> {
     pub lookup: Lookup<'a>,
     formula: Formula<'a>,
     order: KeyOrder,
-    /// The ways that lack the order, but may find few rows.
-    rivals: Vec<Way<'a>>,
+    /// The access paths that lack the order, but may find few rows.
+    alternatives: Vec<AccessPath<'a>>,
 }
 
 impl<'a> Approach<'a> {
@@ -74,14 +74,16 @@ impl<'a> Approach<'a> {
         let is_covered = |other: &Lookup<'_>| {
             lookup.replaces(other) || other.index.is_some_and(|of| of.vector() == index.vector())
         };
-        let mut rivals = Choices::new(access, keys, &filters)?.helpful();
-        let are_few = rivals.iter().any(|way| way.0.iter().all(Lookup::is_point));
-        rivals.retain(|way| !way.0.iter().all(is_covered));
+        let mut alternatives = Choices::new(access, keys, &filters)?.helpful();
+        let are_few = alternatives
+            .iter()
+            .any(|path| path.0.iter().all(Lookup::is_point));
+        alternatives.retain(|path| !path.0.iter().all(is_covered));
         // Hidden rows would decide the race, and a user can observe the decision.
-        if are_few || (access.filter().is_some() && !rivals.is_empty()) {
+        if are_few || (access.filter().is_some() && !alternatives.is_empty()) {
             return Ok(None);
         }
-        lookup.sieve = Sieve::of(index, &filters);
+        lookup.entry_filter = EntryFilter::of(index, &filters);
         let order = KeyOrder {
             descending: !term.asc,
             nulls_first: term.nulls_first,
@@ -90,12 +92,12 @@ impl<'a> Approach<'a> {
             lookup,
             formula,
             order,
-            rivals,
+            alternatives,
         }))
     }
 
     /// Reads the codes for a query that needs `limit` rows. Returns `None` if its vector is NULL,
-    /// or if a rival ends first.
+    /// or if an alternative ends first.
     pub fn start(
         self,
         read: &dyn Snapshot,
@@ -109,7 +111,7 @@ impl<'a> Approach<'a> {
         let mut nearest = Nearest {
             reader: access.clone().reader(read)?,
             ranges: self.lookup.ranges(),
-            sieve: self.lookup.sieve,
+            entry_filter: self.lookup.entry_filter,
             score,
             order: self.order,
             limit,
@@ -120,8 +122,13 @@ impl<'a> Approach<'a> {
             seen: HashSet::new(),
             has_ended: false,
         };
-        let rivals = self.rivals.iter().map(|way| Runner::new(access, way));
-        Ok(nearest.pass(read, rivals.collect())?.then_some(nearest))
+        let alternatives = self
+            .alternatives
+            .iter()
+            .map(|path| KeyCursor::new(access, path));
+        Ok(nearest
+            .pass(read, alternatives.collect())?
+            .then_some(nearest))
     }
 }
 
@@ -134,7 +141,7 @@ type Candidate = (Place, Vec<u8>);
 pub struct Nearest {
     reader: RowReader,
     ranges: Vec<KeyRange>,
-    sieve: Option<Arc<Sieve>>,
+    entry_filter: Option<Arc<EntryFilter>>,
     score: Score,
     order: KeyOrder,
     limit: usize,
@@ -146,7 +153,7 @@ pub struct Nearest {
     last: Option<Candidate>,
     /// The places of the best `limit` rows of the query.
     best: BinaryHeap<Place>,
-    /// The keys of the rows in all portions so far.
+    /// The keys of the rows in all batches so far.
     pub seen: HashSet<Vec<u8>>,
     /// True if the query needs no further rows.
     pub has_ended: bool,
@@ -174,7 +181,7 @@ impl Nearest {
         self.seen.len() >= FIRST_ROWS_MAX
     }
 
-    /// Returns the next portion, in the order of the keys.
+    /// Returns the next batch, in the order of the keys.
     pub fn next_rows(&mut self, read: &dyn Snapshot) -> Result<Vec<FoundRow>> {
         let worst = self
             .best
@@ -211,16 +218,18 @@ impl Nearest {
         Ok(rows)
     }
 
-    /// Reads all codes, and keeps the next candidates. Returns false if a rival ends first.
-    fn pass(&mut self, read: &dyn Snapshot, mut rivals: Vec<Runner>) -> Result<bool> {
-        let mut walk = Walk::new(Path::rows(self.ranges.clone()));
+    /// Reads all codes, and keeps the next candidates. Returns false if an alternative ends first.
+    fn pass(&mut self, read: &dyn Snapshot, mut alternatives: Vec<KeyCursor>) -> Result<bool> {
+        let mut walk = Walk::new(Span::rows(self.ranges.clone()));
         let (mut kept, mut done) = (BinaryHeap::new(), 0);
         while !walk.has_ended() {
             let mut codes = usize::MAX;
-            if !rivals.is_empty() && done < LOOKUP_ROWS_MAX {
-                // The result of the query does not depend on the keys of the rivals.
+            if !alternatives.is_empty() && done < LOOKUP_ROWS_MAX {
+                // The result of the query does not depend on the keys of the alternatives.
                 let (read, count) = (read.unrecorded().unwrap_or(read), race::turn(done));
-                if race::winner(&mut rivals, read, self.reader.access.table(), count)?.is_some() {
+                if race::winner(&mut alternatives, read, self.reader.access.table(), count)?
+                    .is_some()
+                {
                     return Ok(false);
                 }
                 (done, codes) = (done + count, count * CODES_PER_ROW);
@@ -244,7 +253,7 @@ impl Nearest {
         let is_full = kept.len() == self.capacity;
         if !(is_full && kept.peek().is_some_and(is_after))
             && self.last.as_ref().is_none_or(is_after)
-            && self.sieve.iter().all(|of| of.admits(entry.payload))
+            && self.entry_filter.iter().all(|of| of.admits(entry.payload))
         {
             let replaced = is_full.then(|| kept.pop()).flatten();
             let (_, mut buffer) = replaced.unwrap_or_default();

@@ -13,7 +13,7 @@ use storage::search::with_kind;
 use storage::{KeyRange, Read};
 
 use super::words::Words;
-use crate::tables::reader::Path;
+use crate::tables::reader::Span;
 use crate::tables::walk::Walk;
 
 /// Maximum number of postings of a lexeme that are read ahead.
@@ -86,7 +86,7 @@ impl Cursor {
         match words {
             Words::Lexeme(lexeme) => Cursor::Sorted(List::new([head, lexeme, &[0]].concat())),
             Words::Prefix(prefix) => Cursor::Loading {
-                walk: Walk::new(Path::rows(vec![KeyRange::prefix(&[head, prefix].concat())])),
+                walk: Walk::new(Span::rows(vec![KeyRange::prefix(&[head, prefix].concat())])),
                 start: head.len(),
                 keys: Vec::new(),
             },
@@ -207,7 +207,7 @@ impl List {
             let mut range = KeyRange::prefix(&prefix);
             range.start.extend_from_slice(from);
             let count = (2 * std::mem::take(&mut self.used)).clamp(2, AHEAD_MAX);
-            let mut walk = Walk::new(Path::rows(vec![range]));
+            let mut walk = Walk::new(Span::rows(vec![range]));
             walk.visit(read, count, &mut |key, _| {
                 self.keys.push_back(key[prefix.len()..].to_vec());
                 Ok(())

@@ -1,5 +1,5 @@
-//! Lists the ways in which the keys of a table can find the rows that pass some filters. Reads no
-//! data.
+//! Lists the access paths by which the keys of a table can find the rows that pass some filters.
+//! Reads no data.
 
 use std::cmp::Reverse;
 
@@ -14,20 +14,20 @@ use super::implied;
 use super::keys::{IndexKeys, KeyPart, TableKeys};
 use super::lookups::{Lookup, PartBounds};
 use super::row_reader::RowAccess;
-use super::search::sieve::Sieve;
-use crate::limits::{LOOKUP_ROWS_MAX, RANGES_MAX, WAYS_MAX};
+use super::search::entry_filter::EntryFilter;
+use crate::limits::{ACCESS_PATHS_MAX, LOOKUP_ROWS_MAX, RANGES_MAX};
 
 /// Lookups that together find every row that passes the filters. An OR needs one for each operand.
 #[derive(Clone)]
-pub struct Way<'a>(pub Vec<Lookup<'a>>);
+pub struct AccessPath<'a>(pub Vec<Lookup<'a>>);
 
-impl Way<'_> {
+impl AccessPath<'_> {
     /// Returns the ranges of rows and of index entries. They are sorted and do not overlap.
     pub fn ranges(&self) -> Vec<KeyRange> {
         ranges(self.0.iter())
     }
 
-    /// Returns the names of the indexes that the way reads.
+    /// Returns the names of the indexes that the access path reads.
     pub fn indexes(&self) -> Vec<String> {
         let indexes = self.0.iter().filter_map(|lookup| lookup.index);
         let mut names: Vec<&str> = indexes.map(|index| index.name.as_str()).collect();
@@ -36,18 +36,18 @@ impl Way<'_> {
         names.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns true if the way reads a search index.
-    pub fn is_sifted(&self) -> bool {
-        self.0.iter().any(|lookup| lookup.sieve.is_some())
+    /// Returns true if the access path reads a search index.
+    pub fn is_search(&self) -> bool {
+        self.0.iter().any(|lookup| lookup.entry_filter.is_some())
     }
 
-    /// Returns true if the way reads no index.
+    /// Returns true if the access path reads no index.
     pub fn is_direct(&self) -> bool {
         self.0.iter().all(|lookup| lookup.index.is_none())
     }
 
-    /// Returns true if it is of no use to try the other way for the same filters too.
-    pub fn replaces(&self, other: &Way<'_>) -> bool {
+    /// Returns true if it is of no use to try the other access path for the same filters too.
+    pub fn replaces(&self, other: &AccessPath<'_>) -> bool {
         match (&self.0[..], &other.0[..]) {
             ([own], others) => others.iter().all(|other| own.replaces(other)),
             (own, [other]) => own.iter().all(|own| own.replaces(other)),
@@ -56,7 +56,7 @@ impl Way<'_> {
     }
 }
 
-/// Returns the ranges of some lookups, as [`Way::ranges`] does.
+/// Returns the ranges of some lookups, as [`AccessPath::ranges`] does.
 pub fn ranges<'l, 'a: 'l>(lookups: impl Iterator<Item = &'l Lookup<'a>>) -> Vec<KeyRange> {
     let mut all: Vec<KeyRange> = lookups.flat_map(Lookup::ranges).collect();
     all.sort_unstable_by(|a, b| a.start.cmp(&b.start));
@@ -117,31 +117,32 @@ impl<'a, 'f> Choices<'a, 'f> {
                 let lookup = Lookup::new(access, key, &[&common[..]], LOOKUP_ROWS_MAX);
                 choices
                     .common
-                    .extend(lookup.sifted(filters, LOOKUP_ROWS_MAX));
+                    .extend(lookup.with_entry_filter(filters, LOOKUP_ROWS_MAX));
             }
             for Branch { filters, lookups } in &mut choices.branches {
                 work::step(1)?;
                 let is_met = |needed: &&Expr| filters.iter().any(|of| implied::implies(of, needed));
                 let own = PartBounds::of(parts, filters.iter().copied());
                 let first = own.iter().position(PartBounds::excludes_values);
-                let sieve = index.and_then(|index| Sieve::of(index, filters.iter().copied()));
-                let is_special = !open.is_empty() || sieve.is_some();
+                let entry_filter =
+                    index.and_then(|index| EntryFilter::of(index, filters.iter().copied()));
+                let is_special = !open.is_empty() || entry_filter.is_some();
                 if !open.iter().all(is_met) || (first.is_none() && !is_special) {
                     continue;
                 }
                 let lookup = Lookup::new(access, key, &[&common[..], &own[..]], most);
                 if is_special || first.is_some_and(|at| at < lookup.bounded().len()) {
                     let all = filters.iter().copied().chain(choices.filters);
-                    lookups.extend(lookup.sifted(all, most));
+                    lookups.extend(lookup.with_entry_filter(all, most));
                 }
             }
         }
         Ok(choices)
     }
 
-    /// Returns the filters that all wanted rows of a way's lookup pass.
-    pub fn filters_of(&self, way: &Way<'_>, lookup: usize) -> Vec<&'f Expr> {
-        match way.0.len() {
+    /// Returns the filters that all wanted rows of an access path's lookup pass.
+    pub fn filters_of(&self, path: &AccessPath<'_>, lookup: usize) -> Vec<&'f Expr> {
+        match path.0.len() {
             1 => self.filters.iter().collect(),
             _ => self.with_common(&self.branches[lookup]),
         }
@@ -152,13 +153,14 @@ impl<'a, 'f> Choices<'a, 'f> {
         own.chain(self.filters).collect()
     }
 
-    /// Returns the ways that may find fewer rows than the table has, the most promising one first.
-    pub fn helpful(&self) -> Vec<Way<'a>> {
-        self.ways(&|lookup, _| lookup.helps())
+    /// Returns the access paths that may find fewer rows than the table has, the most promising one
+    /// first.
+    pub fn helpful(&self) -> Vec<AccessPath<'a>> {
+        self.paths(&|lookup, _| lookup.helps())
     }
 
-    /// Returns the ways that consist of usable lookups, the most promising one first.
-    pub fn ways(&self, is_usable: IsUsable<'_>) -> Vec<Way<'a>> {
+    /// Returns the access paths that consist of usable lookups, the most promising one first.
+    pub fn paths(&self, is_usable: IsUsable<'_>) -> Vec<AccessPath<'a>> {
         let mut each: Vec<Vec<&Lookup<'a>>> = Vec::new();
         for branch in &self.branches {
             each.push(best(&branch.lookups, &self.with_common(branch), is_usable));
@@ -167,17 +169,21 @@ impl<'a, 'f> Choices<'a, 'f> {
         if !each.iter().any(Vec::is_empty) {
             for choice in 0..each.iter().map(Vec::len).max().unwrap_or(0) {
                 let lookups = each.iter().map(|of| of[choice % of.len()].clone());
-                all.push(Way(lookups.collect()));
+                all.push(AccessPath(lookups.collect()));
             }
         }
         let filters: Vec<&Expr> = self.filters.iter().collect();
         let common = best(&self.common, &filters, is_usable);
-        all.extend(common.into_iter().map(|lookup| Way(vec![lookup.clone()])));
-        all.sort_by_key(|way| Reverse(way.0.iter().map(Lookup::rank).min()));
-        let mut kept: Vec<Way<'a>> = Vec::new();
-        for way in all {
-            if kept.len() < WAYS_MAX && !kept.iter().any(|other| other.replaces(&way)) {
-                kept.push(way);
+        all.extend(
+            common
+                .into_iter()
+                .map(|lookup| AccessPath(vec![lookup.clone()])),
+        );
+        all.sort_by_key(|path| Reverse(path.0.iter().map(Lookup::rank).min()));
+        let mut kept: Vec<AccessPath<'a>> = Vec::new();
+        for path in all {
+            if kept.len() < ACCESS_PATHS_MAX && !kept.iter().any(|other| other.replaces(&path)) {
+                kept.push(path);
             }
         }
         kept
@@ -195,7 +201,7 @@ fn best<'l, 'a>(
     usable.sort_by_key(|lookup| Reverse(lookup.rank()));
     let mut kept: Vec<&Lookup<'a>> = Vec::new();
     for lookup in usable {
-        if kept.len() < WAYS_MAX && !kept.iter().any(|other| other.replaces(lookup)) {
+        if kept.len() < ACCESS_PATHS_MAX && !kept.iter().any(|other| other.replaces(lookup)) {
             kept.push(lookup);
         }
     }
@@ -220,7 +226,7 @@ pub fn narrows(keys: &TableKeys, filter: &Expr) -> bool {
     let is_useful = |(index, parts): (Option<&IndexKeys>, &[KeyPart])| {
         let mut conditions = index.into_iter().flat_map(|index| &index.condition);
         !bounds(parts, filter).is_empty()
-            || index.is_some_and(|index| Sieve::of(index, [filter]).is_some())
+            || index.is_some_and(|index| EntryFilter::of(index, [filter]).is_some())
             || conditions.any(|condition| implied::implies(filter, condition))
     };
     let operands = split_binary(filter, Operator::Or);

@@ -1,6 +1,6 @@
-//! Returns the first rows of a table in portions, until a query has enough of them.
+//! Returns the first rows of a table in batches, until a query has enough of them.
 //!
-//! The portions so far always contain every row that passes the filters and is before one of their
+//! The batches so far always contain every row that passes the filters and is before one of their
 //! matching rows. A query that has found its number of rows in them needs no others.
 
 use std::cmp::Reverse;
@@ -12,12 +12,12 @@ use storage::keys::encoding;
 use storage::{Pair, Snapshot};
 use types::schema::KeyOrder;
 
+use super::access_paths::AccessPath;
 use super::index_order::{Order, Ordered};
-use super::race::{self, Runner};
+use super::race::{self, KeyCursor};
 use super::reader::FoundRow;
 use super::row_reader::{RowAccess, RowReader};
 use super::walk::Walk;
-use super::ways::Way;
 use crate::limits::FIRST_ROWS_MAX;
 
 /// A larger row is not kept, but read again. A row of a table in memory could be gone by then.
@@ -38,7 +38,7 @@ pub struct Places {
 
 impl Places {
     pub fn new(read: &dyn Snapshot, access: &RowAccess, order: &Order) -> Result<Places> {
-        // A way has only one run if the terms are not columns, so its rows need no places.
+        // An access path has only one run if the terms are not columns, so its rows need no places.
         let columns = order.columns(access.table()).unwrap_or_default();
         let needed = columns.iter().map(|(at, _)| *at).collect();
         Ok(Places {
@@ -74,56 +74,66 @@ impl Places {
 }
 
 /// The rows of a table that a query has not received yet.
-pub struct Feed {
-    /// The ways that have the order. They take turns, because any of them may be the fastest.
+pub struct OrderedCursor {
+    /// The access paths that have the order. They take turns, because any of them may be the
+    /// fastest.
     merges: Vec<Merge>,
-    /// The other ways. If one of them ends, its rows are the last portion.
-    rivals: Vec<Runner>,
-    /// The keys of the rows in all portions so far.
+    /// The other access paths. If one of them ends, its rows are the last batch.
+    alternatives: Vec<KeyCursor>,
+    /// The keys of the rows in all batches so far.
     seen: HashSet<Vec<u8>>,
-    /// Number of rows that each way has read.
+    /// Number of rows that each access path has read.
     done: usize,
     /// The number at which the order is given up.
     most: usize,
     has_ended: bool,
 }
 
-impl Feed {
+impl OrderedCursor {
     /// Returns `None` if the query should find its rows without their order.
-    pub fn new(read: &dyn Snapshot, access: &RowAccess, mut ordered: Ordered<'_>) -> Option<Feed> {
-        // A transaction depends on all rows that it reads, so it avoids the widest ways: the first
-        // rows of a range or of the whole table are those that others write.
+    pub fn new(
+        read: &dyn Snapshot,
+        access: &RowAccess,
+        mut ordered: Ordered<'_>,
+    ) -> Option<OrderedCursor> {
+        // A transaction depends on all rows that it reads, so it avoids the widest access paths:
+        // the first rows of a range or of the whole table are those that others write.
         let is_recorded = read.unrecorded().is_some();
-        let has_values = |way: &Way<'_>| way.0.iter().all(|lookup| lookup.listed > 0);
-        let ways = ordered.ways.iter().map(|(way, _)| way);
-        if is_recorded && ways.chain(&ordered.rivals).any(has_values) {
-            ordered.ways.retain(|(way, _)| has_values(way));
+        let has_values = |path: &AccessPath<'_>| path.0.iter().all(|lookup| lookup.listed > 0);
+        let paths = ordered.paths.iter().map(|(path, _)| path);
+        if is_recorded && paths.chain(&ordered.alternatives).any(has_values) {
+            ordered.paths.retain(|(path, _)| has_values(path));
         }
-        let mut lookups = ordered.ways.iter().flat_map(|(way, _)| &way.0);
+        let mut lookups = ordered.paths.iter().flat_map(|(path, _)| &path.0);
         let is_unbounded = lookups.any(|lookup| !lookup.helps());
-        if ordered.ways.is_empty() || (is_recorded && is_unbounded && !ordered.rivals.is_empty()) {
+        if ordered.paths.is_empty()
+            || (is_recorded && is_unbounded && !ordered.alternatives.is_empty())
+        {
             return None;
         }
-        let merges = ordered.ways.into_iter().map(|(_, runs)| Merge {
+        let merges = ordered.paths.into_iter().map(|(_, runs)| Merge {
             waiting: (0..runs.len()).collect(),
             runs: runs.into_iter().map(Walk::new).map(Run::new).collect(),
             heads: BinaryHeap::new(),
         });
-        let rivals = ordered.rivals.iter().map(|way| Runner::new(access, way));
-        Some(Feed {
+        let alternatives = ordered
+            .alternatives
+            .iter()
+            .map(|path| KeyCursor::new(access, path));
+        Some(OrderedCursor {
             most: match is_recorded && is_unbounded {
                 true => RECORDED_ROWS_MAX,
                 false => FIRST_ROWS_MAX,
             },
             merges: merges.collect(),
-            rivals: rivals.collect(),
+            alternatives: alternatives.collect(),
             seen: HashSet::new(),
             done: 0,
             has_ended: false,
         })
     }
 
-    /// Returns true if the portions so far contain all rows that pass the filters.
+    /// Returns true if the batches so far contain all rows that pass the filters.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -133,13 +143,13 @@ impl Feed {
         self.done >= self.most
     }
 
-    /// Returns the keys of the rows in all portions so far.
+    /// Returns the keys of the rows in all batches so far.
     pub fn into_seen(self) -> HashSet<Vec<u8>> {
         self.seen
     }
 
-    /// Returns the next portion, in the order of the keys. The query needs `limit` rows, and has
-    /// `found` some in the earlier portions.
+    /// Returns the next batch, in the order of the keys. The query needs `limit` rows, and has
+    /// `found` some in the earlier batches.
     ///
     /// # Errors
     /// If the storage fails, or the statement takes too long.
@@ -158,7 +168,7 @@ impl Feed {
             (done, found) => (missing.saturating_mul(done) / found + done / 8 + 1).min(done),
         };
         let (goal, mut rows) = (self.done + count.min(FIRST_ROWS_MAX), Vec::new());
-        let is_alone = self.merges.len() == 1 && self.rivals.is_empty();
+        let is_alone = self.merges.len() == 1 && self.alternatives.is_empty();
         while self.done < goal && !self.has_ended {
             let turn = if is_alone {
                 count
@@ -174,7 +184,7 @@ impl Feed {
         Ok(rows)
     }
 
-    /// Lets each way read `count` rows. Returns true if one of them has ended.
+    /// Lets each access path read `count` rows. Returns true if one of them has ended.
     fn take_turn(
         &mut self,
         read: &dyn Snapshot,
@@ -183,10 +193,10 @@ impl Feed {
         rows: &mut Vec<FoundRow>,
     ) -> Result<bool> {
         let table = places.reader.access.table();
-        if let Some(at) = race::winner(&mut self.rivals, read, table, count)? {
-            let winner = self.rivals.swap_remove(at);
+        if let Some(at) = race::winner(&mut self.alternatives, read, table, count)? {
+            let winner = self.alternatives.swap_remove(at);
             for key in winner.found {
-                if !winner.is_sifted && !table.is_relayed() {
+                if !winner.is_search && !table.is_relayed() {
                     rows.push(FoundRow { key, stored: None });
                 } else if let Some(stored) = read.get(&key)? {
                     rows.extend(places.row(read, (key, stored))?.map(|(_, row)| row));
@@ -206,7 +216,7 @@ impl Feed {
     }
 }
 
-/// Merges the runs of one way.
+/// Merges the runs of one access path.
 struct Merge {
     runs: Vec<Run>,
     /// The place of the next row of each run that is not waiting, with the position of the run.
@@ -239,7 +249,7 @@ impl Merge {
     }
 }
 
-/// A path whose rows are sorted.
+/// A span whose rows are sorted.
 struct Run {
     walk: Walk,
     /// The visible rows that have been read and not returned.
@@ -257,7 +267,7 @@ impl Run {
         }
     }
 
-    /// Reads at least `count` keys at a time, until there is a row or the path ends.
+    /// Reads at least `count` keys at a time, until there is a row or the span ends.
     fn fill(&mut self, read: &dyn Snapshot, places: &Places, count: usize) -> Result<()> {
         while self.rows.is_empty() && !self.walk.has_ended() {
             let count = count.max(self.done.min(FIRST_ROWS_MAX) / 8);

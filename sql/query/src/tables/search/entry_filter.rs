@@ -12,36 +12,36 @@ use super::words::Words;
 use crate::tables::keys::IndexKeys;
 
 /// The conditions that some filters set for the document or vector of an index.
-pub enum Sieve {
+pub enum EntryFilter {
     Words(Words),
     Thresholds(Vec<Threshold>),
 }
 
-impl Sieve {
+impl EntryFilter {
     /// Returns `None` if the filters set none.
     pub fn of<'e>(
         index: &IndexKeys,
         filters: impl IntoIterator<Item = &'e Expr>,
-    ) -> Option<Arc<Sieve>> {
+    ) -> Option<Arc<EntryFilter>> {
         let indexed = &index.searched.as_ref()?.expr;
         let filters = filters.into_iter().flat_map(split_conjunction);
         if index.vector().is_some() {
             let all = Vec::from_iter(filters.filter_map(|of| Threshold::of(of, indexed)));
-            return (!all.is_empty()).then(|| Arc::new(Sieve::Thresholds(all)));
+            return (!all.is_empty()).then(|| Arc::new(EntryFilter::Thresholds(all)));
         }
         let all = Vec::from_iter(filters.filter_map(|of| Words::of(of, indexed)));
-        (!all.is_empty()).then(|| Arc::new(Sieve::Words(Words::All(all))))
+        (!all.is_empty()).then(|| Arc::new(EntryFilter::Words(Words::All(all))))
     }
 
     /// Returns false if the row whose entry has this payload cannot pass the filters.
     pub fn admits(&self, payload: &[u8]) -> bool {
         match self {
-            Sieve::Words(words) => {
+            EntryFilter::Words(words) => {
                 let lexemes = payload.split_inclusive(|byte| *byte == 0);
                 let lexemes = Vec::from_iter(lexemes.map(|of| &of[..of.len() - 1]));
                 lexemes.iter().any(|of| of.is_empty()) || words.are_in(&lexemes)
             }
-            Sieve::Thresholds(all) => all.iter().all(|of| of.admits(payload)),
+            EntryFilter::Thresholds(all) => all.iter().all(|of| of.admits(payload)),
         }
     }
 }

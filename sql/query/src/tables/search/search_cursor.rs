@@ -1,22 +1,22 @@
-//! Finds the rows that a [`Sieve`] admits.
+//! Finds the rows that a [`EntryFilter`] admits.
 
 use std::sync::Arc;
 
 use sql_catalog::failure::Result;
 use storage::Read;
 
+use super::entry_filter::{EntryFilter, entry};
 use super::postings::Postings;
-use super::sieve::{Sieve, entry};
 use crate::tables::lookups::Lookup;
-use crate::tables::reader::Path;
+use crate::tables::reader::Span;
 use crate::tables::walk::Walk;
 
 /// Reading this many codes takes about as long as looking up one row.
 pub const CODES_PER_ROW: usize = 16;
 
-/// Finds the rows of a lookup with a sieve, in turns.
-pub struct Sifting {
-    sieve: Arc<Sieve>,
+/// Finds the rows of a lookup with an entry filter, in turns.
+pub struct SearchCursor {
+    entry_filter: Arc<EntryFilter>,
     /// The entries, for thresholds.
     entries: Walk,
     /// The remaining prefixes of the lookup and the search in the current one, for words.
@@ -24,12 +24,12 @@ pub struct Sifting {
     postings: Option<Postings>,
 }
 
-impl Sifting {
-    /// Returns `None` if the lookup has no sieve.
-    pub fn new(lookup: &Lookup<'_>) -> Option<Sifting> {
-        Some(Sifting {
-            sieve: lookup.sieve.clone()?,
-            entries: Walk::new(Path::rows(lookup.ranges())),
+impl SearchCursor {
+    /// Returns `None` if the lookup has no entry filter.
+    pub fn new(lookup: &Lookup<'_>) -> Option<SearchCursor> {
+        Some(SearchCursor {
+            entry_filter: lookup.entry_filter.clone()?,
+            entries: Walk::new(Span::rows(lookup.ranges())),
             heads: lookup.prefixes.clone(),
             postings: None,
         })
@@ -43,12 +43,12 @@ impl Sifting {
         left: &mut usize,
         each: &mut dyn FnMut(&[u8]),
     ) -> Result<bool> {
-        let Sieve::Words(words) = &*self.sieve else {
+        let EntryFilter::Words(words) = &*self.entry_filter else {
             let mut codes = 0;
             self.entries
                 .visit(read, *left * CODES_PER_ROW, &mut |key, stored| {
                     let entry = entry(key, stored)?;
-                    if self.sieve.admits(entry.payload) {
+                    if self.entry_filter.admits(entry.payload) {
                         each(entry.primary_key);
                     }
                     codes += 1;

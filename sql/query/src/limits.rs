@@ -75,7 +75,7 @@ pub const OUTER_ROWS_MAX: usize = 10_000;
 pub const REMAINDER_MAX_BYTES: usize = 64 << 20;
 
 /// Maximum number of expressions in a query of the direct executor. Beyond this limit and the next
-/// five, DataFusion runs the query.
+/// six, DataFusion runs the query.
 pub const DIRECT_EXPRESSIONS_MAX: usize = 1_000;
 /// Maximum size of a parameter of the direct executor.
 pub const DIRECT_PARAM_MAX_BYTES: usize = 16 * KIB;
@@ -83,6 +83,9 @@ pub const DIRECT_PARAM_MAX_BYTES: usize = 16 * KIB;
 pub const DIRECT_ROWS_MAX: usize = 1_000;
 /// Maximum number of visible rows that it reads from a table that no key narrows.
 pub const DIRECT_TABLE_ROWS_MAX: usize = 200;
+/// Maximum number of times that it scans keys again for another outer row. They may belong to any
+/// number of hidden, expired or deleted rows, which no other limit counts.
+pub const DIRECT_RESCANS_MAX: usize = 8;
 /// Maximum size of all visible rows that it reads, in storage.
 pub const DIRECT_STORED_MAX_BYTES: usize = MIB;
 /// Maximum size of all values that it computes and copies.

@@ -37,12 +37,14 @@ pub(super) struct Source<'a> {
     pub direction: Direction,
 }
 
-/// An open scan. The iterator is at the pair that is returned next.
+/// An open scan.
 pub(super) struct Pairs<'a> {
     source: Source<'a>,
     iterator: DBRawIterator<'a>,
     /// Size of the pairs that may still be added to the cache.
     room: usize,
+    /// Size of the pair at the iterator if it has been returned. Many scans never ask for the next.
+    returned: Option<usize>,
     ended: bool,
 }
 
@@ -72,6 +74,7 @@ impl<'a> Pairs<'a> {
             iterator: source.iterator(room > 0, None),
             source,
             room,
+            returned: None,
             ended: false,
         }
     }
@@ -114,12 +117,14 @@ impl Iterator for Pairs<'_> {
         if self.ended {
             return None;
         }
+        if let Some(bytes) = self.returned.take() {
+            self.advance(bytes);
+        }
         let Some((key, value)) = self.iterator.item() else {
             self.ended = true;
             return self.status().err().map(Err);
         };
-        let pair = (key.to_vec(), value.to_vec());
-        self.advance(pair.0.len() + pair.1.len());
-        Some(Ok(pair))
+        self.returned = Some(key.len() + value.len());
+        Some(Ok((key.to_vec(), value.to_vec())))
     }
 }

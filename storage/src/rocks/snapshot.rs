@@ -1,8 +1,8 @@
 //! Snapshots of a RocksDB database.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use rocksdb::{DB, Range, SnapshotWithThreadMode};
+use rocksdb::{DB, Range, ReadOptions, SnapshotWithThreadMode};
 
 use self::cell::Cell;
 use super::Database;
@@ -34,6 +34,8 @@ mod cell {
 /// A snapshot that keeps its database open.
 pub(super) struct OwnedSnapshot {
     cell: Cell,
+    /// The options of all lookups.
+    options: OnceLock<ReadOptions>,
     /// The in-memory copies of some keys; none for the log's database.
     copies: Option<CopiesView>,
 }
@@ -48,7 +50,11 @@ impl OwnedSnapshot {
             }
             None => (take(), None),
         };
-        OwnedSnapshot { cell, copies }
+        OwnedSnapshot {
+            cell,
+            options: OnceLock::new(),
+            copies,
+        }
     }
 
     fn pairs(&self, range: &KeyRange, direction: Direction) -> Result<Pairs<'_>> {
@@ -67,11 +73,14 @@ impl Read for OwnedSnapshot {
         if let Some(copy) = self.copy_of(key) {
             return Read::get(copy, key);
         }
-        let family = self.cell.borrow_owner().family_of(key)?;
-        self.cell
-            .borrow_dependent()
-            .get_cf(family, key)
-            .map_err(|e| database_error("read", &e))
+        let options = self.options.get_or_init(|| {
+            let mut options = ReadOptions::default();
+            options.set_snapshot(self.cell.borrow_dependent());
+            options
+        });
+        let database = self.cell.borrow_owner();
+        let found = (database.db).get_cf_opt(database.family_of(key)?, key, options);
+        found.map_err(|e| database_error("read", &e))
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

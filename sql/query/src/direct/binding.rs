@@ -15,7 +15,7 @@ use sqlparser::ast::DataType as SqlType;
 use types::schema::Table;
 
 use crate::corrections::rewrite::slots::{Kind, Origin, Slot};
-use crate::corrections::syntax::params::SLOT;
+use crate::corrections::syntax::params::{CAST_SLOT, SLOT};
 
 /// What the binder has been given and has found.
 #[derive(Default)]
@@ -72,8 +72,10 @@ impl Binding {
 
     /// Returns the slot of a parameter, if there is one with this name.
     pub fn param(&self, name: &str) -> Option<ScalarUDF> {
-        let at: usize = name.strip_prefix(SLOT)?.parse().ok()?;
-        Some(Slot::of_param(name, at, *self.kinds.get(at)?))
+        let of_cast = name.strip_prefix(CAST_SLOT);
+        let at: usize = of_cast.or(name.strip_prefix(SLOT))?.parse().ok()?;
+        let kind = *self.kinds.get(at)?;
+        Some(Slot::of_param(name, at, kind, of_cast.is_some()))
     }
 
     /// Returns the names of types, without those of rows. Not every user sees those of tables.

@@ -132,6 +132,36 @@ impl Draft {
         self.parts.iter().position(|of| of.columns.contains(&id))
     }
 
+    /// Tests a condition before the rows are grouped, if it needs only the keys of one part's
+    /// groups and values from outside. Returns false otherwise.
+    fn test_early(&mut self, condition: &Expr) -> Result<bool> {
+        let is_own = |id: &Id| self.part_of(*id).is_some() || self.computed.contains_key(id);
+        let own = Vec::from_iter(ids_in(condition).into_iter().filter(is_own));
+        let Some(at) = own.first().and_then(|id| self.part_of(*id)) else {
+            return Ok(false);
+        };
+        let Part {
+            columns,
+            input: Input::Groups(rows, _),
+        } = &mut self.parts[at]
+        else {
+            return Ok(false);
+        };
+        let key = |id: Id| rows.columns.get(columns.iter().position(|of| *of == id)?);
+        if rows.is_limited() || !own.iter().all(|id| key(*id).is_some()) {
+            return Ok(false);
+        }
+        let early = condition.clone().transform_up(|part| {
+            let key = id_of(&part).and_then(key);
+            Ok(key.map_or(Transformed::no(part), |id| Transformed::yes(column(*id))))
+        });
+        let early = early.data()?;
+        if !rows.test_early(&early)? {
+            rows.conditions.push(early);
+        }
+        Ok(true)
+    }
+
     fn is_limited(&self) -> bool {
         self.skip.is_some() || self.fetch.is_some()
     }
@@ -292,16 +322,16 @@ impl<'a> Drafter<'a> {
             is_visible: true,
         };
         let equal = join.on.iter().map(|(a, b)| a.clone().eq(b.clone()));
-        for condition in equal.chain(join.filter.clone()) {
-            self.require(&condition, &mut right, &both)?;
-        }
+        let mut conditions = equal.chain(join.filter.clone());
         if is_optional {
+            (conditions.by_ref()).try_for_each(|of| self.require(&of, &mut right, &both))?;
             right = self.as_part(right, true);
         }
         left.parts.extend(right.parts);
         left.computed.extend(right.computed);
         left.conditions.extend(right.conditions);
         left.columns.extend(right.columns);
+        conditions.try_for_each(|of| self.require(&of, &mut left, &both))?;
         Ok(left)
     }
 
@@ -391,8 +421,11 @@ impl<'a> Drafter<'a> {
 
     fn require(&mut self, condition: &Expr, draft: &mut Draft, scope: &Scope) -> Result<()> {
         let condition = self.expr(condition, draft, scope)?;
-        let all = split_conjunction_owned(self.with_constants(condition)?).into_iter();
-        draft.conditions.extend(all.filter(|of| *of != lit(true)));
+        for condition in split_conjunction_owned(self.with_constants(condition)?) {
+            if condition != lit(true) && !draft.test_early(&condition)? {
+                draft.conditions.push(condition);
+            }
+        }
         Ok(())
     }
 

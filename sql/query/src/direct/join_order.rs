@@ -208,8 +208,40 @@ fn reach(keys: &TableKeys, filters: &[&Expr]) -> Reach {
         let each = operands.map(|of| reach(keys, &split_conjunction(of)));
         each.min().min(Some(Reach::Listed))
     });
-    let all = indexes.chain(alternatives);
+    let mut documents = keys.searches.iter().filter_map(|of| of.searched.as_ref());
+    let is_searched = documents.any(|part| filters.iter().any(|of| searches(of, &part.expr)));
+    let all = (indexes.chain(alternatives)).chain(is_searched.then_some(Reach::Range));
     all.fold(of_key(&keys.primary_key, true), Reach::max)
+}
+
+/// Returns true if a filter matches a document with one query.
+fn searches(filter: &Expr, document: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = filter else {
+        return false;
+    };
+    let has_query = call.args.iter().any(|of| !of.any_column_refs());
+    call.name() == "@@" && call.args.contains(document) && has_query
+}
+
+/// Returns the placeholders with which some filters fix the first parts of any key.
+pub fn selecting(keys: &TableKeys, filters: &[Expr]) -> Vec<Id> {
+    let mut ids = BTreeSet::new();
+    let indexes = keys.indexes.iter().map(|of| &of.parts);
+    for parts in indexes.chain([&keys.primary_key]) {
+        let fixing = |part: &KeyPart| {
+            let mut all = filters.iter();
+            all.find(|of| narrowing(of, &part.expr) >= Reach::Listed)
+        };
+        for filter in parts.iter().map_while(fixing) {
+            let _never_fails = filter.exists(|part| {
+                if let Expr::Placeholder(value) = part {
+                    ids.extend(value.id.parse::<Id>());
+                }
+                Ok(false)
+            });
+        }
+    }
+    Vec::from_iter(ids)
 }
 
 /// Returns how well a filter narrows a key that has only this part.

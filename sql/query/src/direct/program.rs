@@ -112,6 +112,8 @@ pub struct Scan {
     pub order: Option<Order>,
     /// True if some index has all of its columns.
     pub may_be_covered: bool,
+    /// The values in the filters that select which keys it reads, or `None` if it reads one row.
+    pub selecting: Option<Vec<Id>>,
     /// False if it probably reads the whole table.
     pub is_keyed: bool,
 }

@@ -1,7 +1,9 @@
 //! Reads the rows of a table for the values of one outer row, by the same keys as DataFusion's
 //! scans: see [`crate::tables::ranges`] and [`crate::tables::index_order`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::DataType as ArrowType;
@@ -23,7 +25,9 @@ use super::join_order::{membership, uncast};
 use super::program::{Id, Scan};
 use crate::corrections::failure::{boxed, storage_error};
 use crate::guards::constants::compares;
-use crate::limits::{DIRECT_ROWS_MAX, DIRECT_STORED_MAX_BYTES, DIRECT_TABLE_ROWS_MAX};
+use crate::limits::{
+    DIRECT_RESCANS_MAX, DIRECT_ROWS_MAX, DIRECT_STORED_MAX_BYTES, DIRECT_TABLE_ROWS_MAX,
+};
 use crate::tables::covering::Covering;
 use crate::tables::index_order::Ordered;
 use crate::tables::keys::TableKeys;
@@ -34,11 +38,14 @@ use crate::tables::row_reader::RowReader;
 /// Steps for finding the ranges of a scan.
 const SEARCH_STEPS: usize = 8;
 
-/// The visible rows that all scans of an execution have read.
+/// What all scans of an execution have read. Only visible rows count.
 #[derive(Default)]
 pub struct Totals {
     rows: Cell<usize>,
     bytes: Cell<usize>,
+    /// For each scan, the hashes of the values that have selected its keys.
+    scanned: RefCell<BTreeSet<(usize, u64)>>,
+    rescans: Cell<usize>,
 }
 
 /// Receives some of the first rows of a table, and returns how many rows of the result they yield.
@@ -242,7 +249,7 @@ impl<'a> Cursor<'a> {
 
     /// Counts a visible row of this size, or gives up.
     fn count(&self, size: usize) -> Result<()> {
-        let Totals { rows, bytes } = self.totals;
+        let Totals { rows, bytes, .. } = self.totals;
         rows.set(rows.get() + 1);
         bytes.set(bytes.get() + size);
         match self.left == 0
@@ -271,7 +278,12 @@ impl<'a> Cursor<'a> {
     /// Returns the filters with the values of a row, or `None` if no row can pass them.
     fn filters(&self, frame: &Frame<'_>, batch: &Batch, row: usize) -> Result<Option<Vec<Expr>>> {
         work::step(SEARCH_STEPS).map_err(external)?;
-        let table = self.reader.access.table();
+        // The transaction would depend on the whole table, even if DataFusion then reads less.
+        if !self.scan.is_keyed && self.read.is_serializable() {
+            return give_up();
+        }
+        let (table, mut selected) = (self.reader.access.table(), DefaultHasher::new());
+        let selecting = self.scan.selecting.as_deref().unwrap_or_default();
         let mut filters = Vec::with_capacity(self.scan.filters.len());
         for filter in &self.scan.filters {
             let filled = filter.clone().transform_up(|part| {
@@ -281,16 +293,25 @@ impl<'a> Cursor<'a> {
                 };
                 let id = value.id.parse().or_else(|_| give_up())?;
                 let (array, at) = frame.cell(batch, row, id)?;
-                Ok(Transformed::yes(lit(ScalarValue::try_from_array(
-                    array, at,
-                )?)))
+                let value = ScalarValue::try_from_array(array, at)?;
+                if selecting.contains(&id) {
+                    value.hash(&mut selected);
+                }
+                Ok(Transformed::yes(lit(value)))
             });
             match filled.data()? {
                 filter if never_holds(&filter) => return Ok(None),
                 filter => filters.push(filter),
             }
         }
-        Ok(Some(filters))
+        let (totals, keys) = (self.totals, (self.scan.number, selected.finish()));
+        if self.scan.selecting.is_some() && !totals.scanned.borrow_mut().insert(keys) {
+            totals.rescans.set(totals.rescans.get() + 1);
+        }
+        match totals.rescans.get() <= DIRECT_RESCANS_MAX {
+            true => Ok(Some(filters)),
+            false => give_up(),
+        }
     }
 }
 

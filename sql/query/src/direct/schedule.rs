@@ -15,7 +15,7 @@ use types::schema::Table;
 
 use super::columns::{Columns, column, give_up, id_of, ids_in};
 use super::draft::{Definition, Draft, Input, arguments, options};
-use super::join_order::{Dependencies, Parts, Reach};
+use super::join_order::{Dependencies, Parts, Reach, selecting};
 use super::program::{Block, Call, Grouping, Id, Scan, Step};
 use crate::tables::covering;
 use crate::tables::index_order::Order;
@@ -167,6 +167,7 @@ impl Scheduler<'_> {
                     Reach::Row => None,
                     _ => first_order(part, is_first, keys, plan)?,
                 };
+                let filters = Vec::from_iter(filters.into_iter().flatten());
                 let columns = chosen(&own.columns);
                 let may_be_covered = covering::is_possible(table, keys, &positions);
                 self.scans.push((Arc::clone(table), positions));
@@ -174,7 +175,8 @@ impl Scheduler<'_> {
                     number: self.scans.len() - 1,
                     keys: Arc::clone(keys),
                     columns,
-                    filters: filters.into_iter().flatten().collect(),
+                    selecting: (reach != Reach::Row).then(|| selecting(keys, &filters)),
+                    filters,
                     row_key,
                     order,
                     may_be_covered,

@@ -246,6 +246,21 @@ fn a_kept_plan_serves_other_values_and_users_without_a_thread() {
 }
 
 #[test]
+fn no_slot_stands_where_a_literal_would_mean_something_else() {
+    let guard = Guard::new(0);
+    let state = guard.database.storage.snapshot();
+    for (sql, value) in [
+        ("SELECT tags || $1 FROM people WHERE id = 1", text("{a,b}")),
+        ("SELECT $1 || tags FROM people WHERE id = 1", text("a")),
+        ("SELECT $1 = ANY (ARRAY[mood]) FROM people", text("{ok}")),
+        ("SELECT coalesce(id, $1) FROM rooms", Value::Int(i32::MIN)),
+    ] {
+        let query = (sql.to_owned(), vec![Param::from(value)]);
+        assert_eq!(guard.run(("root", &state), &query, true), None, "{sql}");
+    }
+}
+
+#[test]
 fn queries_that_depend_on_more_than_their_slots_are_not_kept() {
     let guard = Guard::new(0);
     let state = guard.database.storage.snapshot();

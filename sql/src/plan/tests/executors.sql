@@ -9,6 +9,7 @@ CREATE INDEX by_room ON messages (room, id)
 CREATE INDEX ON messages (author) WHERE body <> 'text 1'
 CREATE INDEX ON people (lower(name))
 CREATE INDEX ON members (who, seen)
+CREATE INDEX ON messages USING gin (to_tsvector('simple', body))
 CREATE USER TABLE notes (id INT PRIMARY KEY, room INT, body TEXT)
 CREATE VIEW recent AS SELECT id, room, upper(body) AS body FROM messages WHERE id > 20
 INSERT INTO people SELECT i, CASE WHEN i <> 3 THEN 'Name ' || i % 5 END, ('abcdef00-0000-4000-8000-00000000000' || i)::uuid, DATE '2024-03-28' + i, CASE WHEN i % 3 > 0 THEN (ARRAY['sad', 'ok'])[i % 3]::mood END, 'm' || i % 2, nullif(i, 4) / 2.0, (i % 3 || '.' || repeat('0', i + 1))::numeric, i * 1.25, ARRAY['text ' || i % 3], jsonb_build_object('n', i % 2) FROM generate_series(0, 7) i
@@ -71,6 +72,11 @@ SELECT id, score * 2, cost + 1 FROM people WHERE price = {int} OR score > {int} 
 SELECT id, doc -> 'n', tags FROM people WHERE lower(name) = lower({name}) OR {text} = ANY (tags)
 SELECT price, count(*), sum(cost), array_agg(mood ORDER BY id), max(born) FROM people WHERE id > {int} AND id < 3 GROUP BY price
 SELECT n.id, r.title, current_user, now(), current_date FROM notes n LEFT JOIN rooms r ON r.id = n.room ORDER BY n.id;
+SELECT id, ts_rank(to_tsvector('simple', body), plainto_tsquery('simple', {text})) AS rank FROM messages WHERE to_tsvector('simple', body) @@ websearch_to_tsquery('simple', {text}) ORDER BY rank DESC, id LIMIT 5;
+SELECT r.id, s.n FROM rooms r LEFT JOIN (SELECT room, count(*) AS n FROM messages GROUP BY room) s ON s.room = r.id AND s.n > {rows} WHERE r.id IN ({int}, {int})
+SELECT * FROM (SELECT DISTINCT room, n FROM (SELECT room, author % 2, max(id) AS n FROM messages GROUP BY 1, 2) a) b JOIN rooms r ON r.id = b.room AND b.room = {int} WHERE n > 9
+SELECT id, tags || {ints}::text[], ({int})::text FROM people WHERE id = ANY ({ints}::bigint[])
+SELECT b.room, b.seen, count(m.id) FILTER (WHERE m.id > (b.seen)), r.id, r.title FROM members b JOIN rooms r ON (b.room = r.id) LEFT JOIN messages m ON (r.id = m.room) WHERE b.person = {int} GROUP BY b.room, b.seen, r.id
 SELECT room FROM members WHERE who = current_user AND person <= {int}
 SELECT * FROM members WHERE who IN ('ann', {text})
 SELECT v.body, r.title FROM recent v JOIN rooms r ON r.id = v.room WHERE v.room = {int}

@@ -157,6 +157,32 @@ fn exists_stops_at_its_first_row_under_a_policy_of_members() {
 }
 
 #[test]
+fn outer_rows_do_not_each_read_the_hidden_rows() {
+    let database = chat(SIZES[0], "SHARED", true);
+    add_policy(&database);
+    database.ok("root", "ALTER POLICY open ON messages USING (body = '')");
+    for condition in ["m.body = u.name", "m.tenant = u.id % 2", "m.id > u.id"] {
+        let sql = format!("SELECT u.id FROM users u LEFT JOIN messages m ON {condition}");
+        let (rows, keys) = run(&database, "ann", &format!("{sql} WHERE u.id <= 99"), false);
+        assert!(rows.len() >= 99 && keys <= 15 * SIZES[0], "{keys}: {sql}");
+    }
+}
+
+#[test]
+fn a_transaction_reads_only_the_groups_that_it_needs() {
+    let database = chat(SIZES[0], "SHARED", true);
+    let groups = "(SELECT id, max(at) FROM messages GROUP BY id) g";
+    for sql in [
+        format!("SELECT * FROM {groups} WHERE id = 1500"),
+        format!("SELECT g.* FROM users u LEFT JOIN {groups} ON g.id = u.id WHERE u.id = 5"),
+        format!("SELECT g.* FROM users u JOIN {groups} ON g.id = u.id WHERE u.id = 5"),
+    ] {
+        let (rows, keys) = run(&database, "root", &sql, true);
+        assert!(rows.len() == 1 && keys <= 50, "{keys} keys: {sql}");
+    }
+}
+
+#[test]
 fn queries_of_one_name_read_no_other_accounts() {
     let database = Database::with(&["CREATE NAMESPACE demo", "CREATE USER TABLE t (id INT)"]);
     for user in 0..100 {

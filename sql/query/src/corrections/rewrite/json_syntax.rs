@@ -28,7 +28,7 @@ use super::time_tz;
 use super::{
     arguments, array_calls, arrays, assigned_elements, chars, dimensions, enums, float_results,
     interval_keys, kept_types, missing_functions, numerics, opaque, operands, parameters, rows,
-    subscripts, table_rows, text_search,
+    slots, subscripts, table_rows, text_search,
 };
 use crate::corrections::syntax::arrays::{WITH_ELEMENT, WITH_SLICE};
 use crate::corrections::syntax::case_columns::CASE_COLUMN;
@@ -240,6 +240,7 @@ impl ExprPlanner for JsonSyntax {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
         let RawScalarExpr { func, mut args } = expr;
+        slots::arguments(func.name(), &mut args, schema);
         if func.name() == ROW_OF {
             return table_rows::plan_call(&args, schema).map(PlannerResult::Planned);
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, internal_err};
-use datafusion::logical_expr::expr::{Between, BinaryExpr, Cast, InList, Like, ScalarFunction};
+use datafusion::logical_expr::expr::{Between, BinaryExpr, InList, Like, ScalarFunction};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
@@ -55,10 +55,9 @@ impl Kind {
     pub fn of(value: &Value) -> Kind {
         Kind::Of(match value {
             Value::Null => return Kind::Null,
-            Value::BigInt(wide) if wide.unsigned_abs() > i32::MAX.unsigned_abs().into() => {
-                DataType::BigInt
-            }
-            Value::Int(i32::MIN) => DataType::BigInt,
+            // The type of this literal depends on the operators around its sign.
+            Value::Int(i32::MIN) | Value::BigInt(-0x8000_0000) => return Kind::Other,
+            Value::BigInt(wide) if i32::try_from(*wide).is_err() => DataType::BigInt,
             Value::SmallInt(_) | Value::Int(_) | Value::BigInt(_) => DataType::Int,
             Value::Boolean(_) => DataType::Boolean,
             Value::Double(_) => DataType::Double,
@@ -110,9 +109,9 @@ impl Slot {
     }
 
     /// Returns the function for the parameter at a position.
-    pub fn of_param(name: &str, at: usize, kind: Kind) -> ScalarUDF {
+    pub fn of_param(name: &str, at: usize, kind: Kind, is_cast: bool) -> ScalarUDF {
         let (origin, of) = match kind {
-            Kind::Of(DataType::Boolean) => (Origin::Own(at), DataType::Boolean),
+            Kind::Of(of) if is_cast || of == DataType::Boolean => (Origin::Own(at), of),
             Kind::Of(of) => (Origin::Open(at, kind), of),
             Kind::Null | Kind::Other => (Origin::Open(at, kind), DataType::Text),
         };
@@ -169,21 +168,25 @@ pub fn settle(mut expr: Expr, schema: &DFSchema) -> Expr {
         Expr::Like(Like { expr, pattern, .. }) => {
             alike(vec![expr, pattern], schema, &|of| of == DataType::Text);
         }
-        Expr::Cast(Cast { expr, .. }) | Expr::IsNull(expr) | Expr::IsNotNull(expr) => alone(expr),
-        Expr::ScalarFunction(ScalarFunction { func, args }) => match (func.name(), &mut args[..]) {
-            ("$any" | "$all", [_, value, array]) => quantified(value, array, schema),
-            ("coalesce", args) => {
-                alike(args.iter_mut().collect(), schema, &DataType::is_whole);
-                alike(args.iter_mut().collect(), schema, &|of| {
-                    of == DataType::Text
-                });
-            }
-            (name, args) if PLAIN_FUNCTIONS.contains(&name) => args.iter_mut().for_each(alone),
-            _ => {}
-        },
+        Expr::IsNull(expr) | Expr::IsNotNull(expr) => alone(expr),
+        Expr::ScalarFunction(ScalarFunction { func, args }) => arguments(func.name(), args, schema),
         _ => {}
     }
     expr
+}
+
+/// Same as [`settle`] for the arguments of a call. The planner replaces some calls at once.
+pub fn arguments(name: &str, args: &mut [Expr], schema: &DFSchema) {
+    match (name, args) {
+        ("$any" | "$all", [_, value, array]) => quantified(value, array, schema),
+        ("coalesce", args) => {
+            let is_text = |of| of == DataType::Text;
+            alike(args.iter_mut().collect(), schema, &DataType::is_whole);
+            alike(args.iter_mut().collect(), schema, &is_text);
+        }
+        (name, args) if PLAIN_FUNCTIONS.contains(&name) => args.iter_mut().for_each(alone),
+        _ => {}
+    }
 }
 
 /// Lets an open slot keep its own type, because no other operand could give it one.

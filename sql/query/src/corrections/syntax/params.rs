@@ -32,6 +32,8 @@ pub const MARKER: &str = "$parameter";
 /// The beginning of the name of a [slot](crate::corrections::rewrite::slots). The position of its
 /// parameter follows.
 pub const SLOT: &str = "$slot";
+/// The same for a slot that the statement casts. The casts that passes add mean something else.
+pub const CAST_SLOT: &str = "$cast_slot";
 
 /// Returns `statement` with the values of its parameters.
 ///
@@ -300,6 +302,13 @@ impl VisitorMut for Binder<'_> {
         ControlFlow::Continue(())
     }
 
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        if let (true, Expr::Cast { expr, .. }) = (self.has_slots, expr) {
+            mark_as_cast(expr);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
         self.type_texts(number_arguments::of_table(factor));
         ControlFlow::Continue(())
@@ -386,6 +395,20 @@ impl<'a> Binder<'a> {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// Renames the operand of a cast if it is a slot.
+fn mark_as_cast(operand: &mut Expr) {
+    match operand {
+        Expr::Nested(inner) => mark_as_cast(inner),
+        Expr::Function(function) => {
+            let name = function.name.0.last().and_then(|part| part.as_ident());
+            if let Some(at) = name.and_then(|name| name.value.strip_prefix(SLOT)) {
+                *operand = call(&format!("{CAST_SLOT}{at}"), Vec::new());
+            }
+        }
+        _ => {}
     }
 }
 

@@ -386,7 +386,7 @@ fn column_types(described: &Described) -> Option<Vec<ColumnType>> {
 }
 
 fn encoded_row(row: Row, types: &[ColumnType], formats: &[FieldFormat]) -> Result<BytesMut> {
-    let mut data = BytesMut::new();
+    let mut data = BytesMut::with_capacity(row.size());
     let columns = types.iter().zip(formats);
     match row {
         Row::Json(row) => {

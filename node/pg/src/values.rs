@@ -243,6 +243,8 @@ fn push_text(out: &mut BytesMut, value: Value) -> Result<()> {
         Value::Text(text) | Value::Json(text) | Value::File(text) => {
             out.put_slice(text.as_bytes());
         }
+        Value::Int(whole) => out.put_slice(itoa::Buffer::new().format(whole).as_bytes()),
+        Value::BigInt(whole) => out.put_slice(itoa::Buffer::new().format(whole).as_bytes()),
         // A cast can return another text.
         Value::Opaque(value) => out.put_slice(value.to_string().as_bytes()),
         value => out.put_slice(to_text(&cast(value, DataType::Text)?).as_bytes()),

@@ -164,7 +164,7 @@ impl Planner {
                 let rows = self
                     .engine
                     .select(read, query, &context.session, context.params);
-                Ok(Plan::nothing(Answer::Rows(rows.await?)))
+                Ok(Plan::nothing(Answer::Rows(Box::pin(rows).await?)))
             }
             Statement::AdvisoryLocks(locks) if locks.settings.is_some() => {
                 let message = sql_syntax::unsupported::of_name("set_config").unwrap_or_default();
@@ -176,22 +176,24 @@ impl Planner {
                 let arguments = self
                     .engine
                     .select(read, query, &context.session, context.params);
-                Ok(Plan::nothing(Answer::Rows(arguments.await?)))
+                Ok(Plan::nothing(Answer::Rows(Box::pin(arguments).await?)))
             }
             Statement::Insert(insert) => insert::plan(context, insert).await,
-            Statement::Update(update) => update::plan(context, update).await,
-            Statement::Delete(delete) => delete::plan(context, delete).await,
-            Statement::Merge(merge) => merge::plan(context, merge).await,
-            Statement::With(with) => with::plan(context, with).await,
-            Statement::Truncate(truncate) => truncate::plan(context, truncate).await,
+            Statement::Update(update) => Box::pin(update::plan(context, update)).await,
+            Statement::Delete(delete) => Box::pin(delete::plan(context, delete)).await,
+            Statement::Merge(merge) => Box::pin(merge::plan(context, merge)).await,
+            Statement::With(with) => Box::pin(with::plan(context, with)).await,
+            Statement::Truncate(truncate) => Box::pin(truncate::plan(context, truncate)).await,
             Statement::LockTable(lock) => lock_table::plan(context, lock),
-            Statement::Do(block) => do_block::plan(context, block).await,
-            Statement::ExecuteAs(execute) => execute_as::plan(context, execute).await,
+            Statement::Do(block) => Box::pin(do_block::plan(context, block)).await,
+            Statement::ExecuteAs(execute) => Box::pin(execute_as::plan(context, execute)).await,
             Statement::EveryUser(every) => Box::pin(every_user::plan(context, every)).await,
-            Statement::CreateNamespace(create) => namespaces::create(context, create).await,
+            Statement::CreateNamespace(create) => {
+                Box::pin(namespaces::create(context, create)).await
+            }
             Statement::DropNamespace(drop) => type_cascade::drop_namespace(context, drop),
             Statement::CreateTable(create) => tables::create(context, create),
-            Statement::CreateTableAs(create) => create_as::plan(context, create).await,
+            Statement::CreateTableAs(create) => Box::pin(create_as::plan(context, create)).await,
             Statement::DropTables(drop) => tables::drop(context, drop),
             Statement::AlterTable(alter) => alter::plan(context, alter),
             Statement::CreateIndex(create) => indexes::create(context, create),
@@ -199,7 +201,7 @@ impl Planner {
             Statement::Reindex(reindex) => reindex::plan(context, reindex),
             Statement::CancelTask(id) => jobs::cancels::plan(context, *id),
             Statement::DropIndex(drop) => indexes::drop(context, drop),
-            Statement::CreateView(create) => views::create(context, create).await,
+            Statement::CreateView(create) => Box::pin(views::create(context, create)).await,
             Statement::DropViews(drop) => views::drop(context, drop),
             Statement::CreateSequence(create) => sequences::create(context, create),
             Statement::AlterSequence(alter) => sequences::alter(context, alter),
@@ -215,7 +217,7 @@ impl Planner {
             Statement::Comment(comment) => comments::plan(context, comment),
             Statement::CreateUser(create) => users::create(context, create),
             Statement::AlterUser(alter) => users::alter(context, alter),
-            Statement::DropUsers(drop) => users::drop(context, drop).await,
+            Statement::DropUsers(drop) => Box::pin(users::drop(context, drop)).await,
             Statement::ChangeGrants(change) => grants::change(context, change),
             Statement::DefaultPrivileges(change) => default_privileges::alter(context, change),
             Statement::ChangePolicy(change) => policies::plan(context, change),

@@ -100,11 +100,7 @@ pub(super) fn families(role: Role, cache_bytes: usize) -> Vec<ColumnFamilyDescri
             // Most messages are read once, so they get a small part, where they displace no rows.
             let messages_bytes = MESSAGES_BLOCK_CACHE_BYTES.min(cache_bytes / 4);
             let messages = Cache::new_lru_cache(messages_bytes);
-            let others = if std::env::var("X_HCC").is_ok() {
-                Cache::new_hyper_clock_cache(cache_bytes - messages_bytes, 0)
-            } else {
-                Cache::new_lru_cache(cache_bytes - messages_bytes)
-            };
+            let others = Cache::new_lru_cache(cache_bytes - messages_bytes);
             let cache = |family| match family {
                 Family::Messages => &messages,
                 Family::Meta | Family::Rows => &others,
@@ -157,17 +153,7 @@ fn state(family: Family, cache: &Cache) -> Options {
         Family::Meta | Family::Rows => {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(0.02);
-            let x = |n: &str, d: usize| std::env::var(n).map_or(d, |v| v.parse().unwrap_or(d)); // EXPERIMENT
-            let mut table = table(cache, x("X_BLOCK", 8) * KIB, true);
-            table.set_block_restart_interval(x("X_RESTART", 4) as i32);
-            table.set_metadata_block_size(x("X_META", 4096));
-            if x("X_HASH", 0) == 1 {
-                table.set_data_block_index_type(rocksdb::DataBlockIndexType::BinaryAndHash);
-            }
-            if x("X_PIN", 0) == 1 {
-                table.set_partition_pinning_tier(rocksdb::BlockBasedTablePinningTier::All);
-            }
-            table
+            table(cache, 8 * KIB, true)
         }
         // Messages are scanned, so a filter would not help, and larger blocks compress better.
         Family::Messages => table(cache, 32 * KIB, false),

@@ -28,7 +28,8 @@ const NOT_IN_APPLY: &[&str] = &[
 /// The only module that reads stored rows for the SQL layer.
 const ROW_READER: &str = "sql/query/src/tables/row_reader.rs";
 /// Names that lead to the values of stored rows past a caller's `RowAccess`, each with the starts
-/// of the other paths that may use it. `rewrite.rs` decodes parameters.
+/// of the other paths that may use it. `rewrite.rs` decodes parameters, and `covering.rs` asks
+/// the `RowAccess` whether it hides any row.
 const ROW_DOORS: &[(&str, &[&str])] = &[
     ("row::decode", &["sql/src/plan/jobs/rewrite.rs"]),
     ("decode_columns", &[]),
@@ -36,7 +37,7 @@ const ROW_DOORS: &[(&str, &[&str])] = &[
     ("row::files", &["service/src/files/uses.rs"]),
     ("row::*", &[]),
     ("types::row as", &[]),
-    ("take_value", &[]),
+    ("take_value", &["sql/query/src/tables/covering.rs"]),
     ("row_of_entry", &[]),
     ("SystemReason::", &["sql/src/", "node/src/cli/backup/"]),
 ];

@@ -373,30 +373,38 @@ pub enum ColumnBuilder {
 impl ColumnBuilder {
     /// Creates a builder for values of `data_type`.
     pub fn new(data_type: DataType) -> ColumnBuilder {
+        ColumnBuilder::for_rows(data_type, 1_024)
+    }
+
+    /// Same as [`ColumnBuilder::new`], but reserves memory for this number of values.
+    pub fn for_rows(data_type: DataType, rows: usize) -> ColumnBuilder {
         match data_type {
-            DataType::Boolean => ColumnBuilder::Boolean(BooleanBuilder::new()),
-            DataType::SmallInt => ColumnBuilder::SmallInt(PrimitiveBuilder::new()),
-            DataType::Int => ColumnBuilder::Int(PrimitiveBuilder::new()),
-            DataType::BigInt => ColumnBuilder::BigInt(PrimitiveBuilder::new()),
-            DataType::Float => ColumnBuilder::Float(PrimitiveBuilder::new()),
-            DataType::Double => ColumnBuilder::Double(PrimitiveBuilder::new()),
+            DataType::Boolean => ColumnBuilder::Boolean(BooleanBuilder::with_capacity(rows)),
+            DataType::SmallInt => ColumnBuilder::SmallInt(PrimitiveBuilder::with_capacity(rows)),
+            DataType::Int => ColumnBuilder::Int(PrimitiveBuilder::with_capacity(rows)),
+            DataType::BigInt => ColumnBuilder::BigInt(PrimitiveBuilder::with_capacity(rows)),
+            DataType::Float => ColumnBuilder::Float(PrimitiveBuilder::with_capacity(rows)),
+            DataType::Double => ColumnBuilder::Double(PrimitiveBuilder::with_capacity(rows)),
             DataType::Decimal { scale, .. } => {
-                let builder = PrimitiveBuilder::new().with_data_type(arrow_type(data_type));
+                let builder =
+                    PrimitiveBuilder::with_capacity(rows).with_data_type(arrow_type(data_type));
                 ColumnBuilder::Decimal(builder, scale)
             }
             DataType::Text | DataType::Uuid | DataType::Json | DataType::File => {
-                ColumnBuilder::Text(StringBuilder::new())
+                ColumnBuilder::Text(StringBuilder::with_capacity(rows, 1_024))
             }
             DataType::Timestamp | DataType::DateTime => ColumnBuilder::Timestamp(
-                PrimitiveBuilder::new().with_data_type(arrow_type(data_type)),
+                PrimitiveBuilder::with_capacity(rows).with_data_type(arrow_type(data_type)),
             ),
-            DataType::Date => ColumnBuilder::Date(PrimitiveBuilder::new()),
-            DataType::Time => ColumnBuilder::Time(PrimitiveBuilder::new()),
-            DataType::Bytes => ColumnBuilder::Bytes(BinaryBuilder::new()),
-            DataType::Enum | DataType::Opaque(_) => ColumnBuilder::Enum(LargeBinaryBuilder::new()),
+            DataType::Date => ColumnBuilder::Date(PrimitiveBuilder::with_capacity(rows)),
+            DataType::Time => ColumnBuilder::Time(PrimitiveBuilder::with_capacity(rows)),
+            DataType::Bytes => ColumnBuilder::Bytes(BinaryBuilder::with_capacity(rows, 1_024)),
+            DataType::Enum | DataType::Opaque(_) => {
+                ColumnBuilder::Enum(LargeBinaryBuilder::with_capacity(rows, 1_024))
+            }
             DataType::Array(element) => ColumnBuilder::Array(ListBuilder::new(element)),
-            DataType::Numeric(_) => ColumnBuilder::Numeric(BinaryViewBuilder::new()),
-            DataType::Interval => ColumnBuilder::Interval(PrimitiveBuilder::new()),
+            DataType::Numeric(_) => ColumnBuilder::Numeric(BinaryViewBuilder::with_capacity(rows)),
+            DataType::Interval => ColumnBuilder::Interval(PrimitiveBuilder::with_capacity(rows)),
         }
     }
 
@@ -511,7 +519,8 @@ pub fn to_array<'a>(
     data_type: DataType,
     values: impl IntoIterator<Item = &'a Value>,
 ) -> Result<ArrayRef> {
-    let mut builder = ColumnBuilder::new(data_type);
+    let values = values.into_iter();
+    let mut builder = ColumnBuilder::for_rows(data_type, values.size_hint().0);
     for value in values {
         builder.push(value)?;
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::SortOptions;
-use datafusion::arrow::row::{RowConverter, Rows, SortField};
+use datafusion::arrow::row as ordered;
 use datafusion::common::{Result, ScalarValue};
 use sql_catalog::work;
 use sql_functions::postgres::external;
@@ -39,19 +39,23 @@ pub fn sorted(frame: &mut Frame<'_>, batch: Batch, order: &[(Id, SortOptions)]) 
 }
 
 /// Returns for each row some bytes that sort in an order.
-fn places(frame: &mut Frame<'_>, batch: &Batch, order: &[(Id, SortOptions)]) -> Result<Rows> {
+fn places(
+    frame: &mut Frame<'_>,
+    batch: &Batch,
+    order: &[(Id, SortOptions)],
+) -> Result<ordered::Rows> {
     work::step(batch.rows * order.len() / 4).map_err(external)?;
     let (mut fields, mut arrays) = (Vec::new(), Vec::new());
     for (id, options) in order {
         let array = frame.column(batch, *id)?;
         frame.copy(sizes::of_array(&array))?;
-        fields.push(SortField::new_with_options(
+        fields.push(ordered::SortField::new_with_options(
             array.data_type().clone(),
             *options,
         ));
         arrays.push(array);
     }
-    Ok(RowConverter::new(fields)?.convert_columns(&arrays)?)
+    Ok(ordered::RowConverter::new(fields)?.convert_columns(&arrays)?)
 }
 
 /// Returns a row for each group, in the order of their first rows. `ids` are the new columns.

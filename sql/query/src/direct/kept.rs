@@ -2,10 +2,11 @@
 //! are unchanged.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use foldhash::quality::RandomState;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use sql_catalog::catalog::Catalog;
@@ -73,7 +74,7 @@ impl<T> Default for Kept<T> {
     fn default() -> Kept<T> {
         Kept {
             entries: Cache::with_weighter(QUERIES_EXPECTED, KEPT_MAX_BYTES as u64, ByMemory),
-            hasher: RandomState::new(),
+            hasher: RandomState::default(),
         }
     }
 }

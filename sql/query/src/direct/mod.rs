@@ -5,7 +5,7 @@
 //! - [`bind`] lets the binder plan a query with slots for its values, and [`kept`] caches the
 //!   result. [`literals`] turns the values in a text into parameters, and [`values`] fills slots.
 //! - [`draft`] flattens the plan into lists of tables and conditions, over numbered [`columns`].
-//!   [`join_order`] and [`schedule`] arrange them as the steps of a [`program`].
+//!   [`join_order`], [`prefixes`] and [`schedule`] arrange them as the steps of a [`program`].
 //! - [`run`] executes the steps on a [`batch`] of rows at a time. [`scan`] reads rows, and
 //!   [`groups`] sorts and aggregates them.
 //!
@@ -21,6 +21,7 @@ mod groups;
 mod join_order;
 pub mod kept;
 mod literals;
+mod prefixes;
 pub mod program;
 mod run;
 mod scan;

@@ -8,6 +8,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use sql_catalog::answer::ResultColumn;
+use storage::Direction;
 use types::schema::Table;
 
 use crate::corrections::rewrite::slots::Slot;
@@ -106,8 +107,8 @@ pub struct Scan {
     pub columns: Vec<Id>,
     /// Conditions in terms of the table's keys. A placeholder is the id of a column with a value.
     pub filters: Vec<Expr>,
-    /// The columns with the values of the whole primary key, if there are such columns.
-    pub row_key: Option<Vec<Id>>,
+    /// Set if the keys to read are known without a look at the filters.
+    pub prefix: Option<Prefix>,
     /// Set if the block needs only the first rows in this order.
     pub order: Option<Order>,
     /// True if some index has all of its columns.
@@ -116,6 +117,15 @@ pub struct Scan {
     pub selecting: Option<Vec<Id>>,
     /// False if it probably reads the whole table.
     pub is_keyed: bool,
+}
+
+/// The keys whose first parts equal some columns.
+pub struct Prefix {
+    /// The position in [`TableKeys::indexes`], or `None` for the primary key.
+    pub index: Option<usize>,
+    pub values: Vec<Id>,
+    /// The direction that has the order of the scan, or `None` for a whole primary key.
+    pub direction: Option<Direction>,
 }
 
 /// Aggregates the rows of a block. The result has the keys, and then a column for each call.

@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
 
 use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::DataType as ArrowType;
@@ -14,15 +15,15 @@ use sql_catalog::work;
 use sql_functions::postgres::external;
 use sql_functions::values::convert::{self, ColumnBuilder};
 use sql_functions::values::lists;
-use storage::keys::encoding;
-use storage::{Direction, Pair, Snapshot};
+use storage::keys::{Kind, encoding};
+use storage::{Direction, KeyRange, Pair, Snapshot};
 use types::schema::Table;
 use types::value::Value;
 
 use super::batch::{Batch, Frame};
 use super::columns::give_up;
 use super::join_order::{membership, uncast};
-use super::program::{Id, Scan};
+use super::program::{Id, Prefix, Scan};
 use crate::corrections::failure::{boxed, storage_error};
 use crate::guards::constants::compares;
 use crate::limits::{
@@ -32,11 +33,16 @@ use crate::tables::covering::Covering;
 use crate::tables::index_order::Ordered;
 use crate::tables::keys::TableKeys;
 use crate::tables::ordered_cursor::{OrderedCursor, Places};
-use crate::tables::ranges;
-use crate::tables::row_reader::RowReader;
+use crate::tables::row_reader::{RowReader, row_key_of_entry};
+use crate::tables::{lookups, ranges};
 
 /// Steps for finding the ranges of a scan.
 const SEARCH_STEPS: usize = 8;
+/// Number of rows that are looked up together.
+const KEYS_AT_ONCE: usize = 32;
+
+/// Rows or index entries.
+type Pairs<'p> = &'p mut dyn Iterator<Item = storage::Result<Pair>>;
 
 /// What all scans of an execution have read. Only visible rows count.
 #[derive(Default)]
@@ -89,8 +95,19 @@ impl<'a> Cursor<'a> {
     /// Adds all rows that the values in a row of the batch may find.
     pub fn add_all(&mut self, frame: &Frame<'_>, batch: &Batch, row: usize) -> Result<()> {
         self.begin();
-        if let Some(ids) = &self.scan.row_key {
-            return self.add_by_key(ids, frame, batch, row);
+        if let Some(prefix) = &self.scan.prefix {
+            let key = self.key(prefix, frame, batch, row)?;
+            return match (key, prefix.direction) {
+                (None, _) => Ok(()),
+                (Some(key), None) => match self.read.get(&key).map_err(storage_error)? {
+                    Some(stored) => self.add(&key, &stored),
+                    None => Ok(()),
+                },
+                (Some(key), Some(direction)) => {
+                    let mut pairs = self.read.scan(&KeyRange::prefix(&key), direction);
+                    self.add_next(&mut pairs, usize::MAX).map(drop)
+                }
+            };
         }
         match self.filters(frame, batch, row)? {
             Some(filters) => self.add_found(&filters),
@@ -108,6 +125,17 @@ impl<'a> Cursor<'a> {
     ) -> Result<bool> {
         self.begin();
         let (read, scan, access) = (self.read, self.scan, &self.reader.access);
+        if let Some(
+            prefix @ Prefix {
+                direction: Some(direction),
+                ..
+            },
+        ) = &scan.prefix
+        {
+            let key = self.key(prefix, frame, &Batch::one(), 0)?;
+            let ranges = Vec::from_iter(key.map(|key| KeyRange::prefix(&key)));
+            return self.in_order(frame, (&ranges, *direction), limit, consume);
+        }
         let (Some(order), Some(filters)) = (&scan.order, self.filters(frame, &Batch::one(), 0)?)
         else {
             return Ok(true);
@@ -115,37 +143,23 @@ impl<'a> Cursor<'a> {
         let restricted = scan.keys.restricted(read);
         let keys: &TableKeys = restricted.as_ref().unwrap_or(&scan.keys);
         let ordered = Ordered::new(access, keys, &filters, order).map_err(boxed)?;
-        let mut found = 0;
         if let Some(span) = ordered
             .as_ref()
             .and_then(|of| of.only_span(&filters, limit))
         {
-            let (mut pairs, mut done) = (access.scan(read, &span.ranges, span.direction), 0);
-            let mut has_ended = false;
-            while found < limit && !has_ended {
-                let count = (limit - found).max(done / 2);
-                while self.rows < count && !has_ended {
-                    match pairs.next() {
-                        Some(pair) => self.add(&pair.map_err(storage_error)?)?,
-                        None => has_ended = true,
-                    }
-                }
-                done += self.rows;
-                let rows = self.finish(frame)?;
-                found += consume(frame, rows)?;
-            }
-            return Ok(true);
+            return self.in_order(frame, (&span.ranges, span.direction), limit, consume);
         }
         let Some(mut cursor) = ordered.and_then(|of| OrderedCursor::new(read, access, of)) else {
             self.add_found(&filters)?;
             let rows = self.finish(frame)?;
             return consume(frame, rows).map(|_| false);
         };
-        let places = Places::new(read, access, order).map_err(boxed)?;
+        let (places, mut found) = (Places::new(read, access, order).map_err(boxed)?, 0);
         while found < limit && !cursor.has_ended() {
             let rows = cursor.next_rows(read, &places, found, limit.min(self.left + found + 1));
             for row in rows.map_err(boxed)? {
-                self.add(&row.into_pair(read, access.table()).map_err(storage_error)?)?;
+                let (key, stored) = row.into_pair(read, access.table()).map_err(storage_error)?;
+                self.add(&key, &stored)?;
             }
             let rows = self.finish(frame)?;
             found += consume(frame, rows)?;
@@ -178,26 +192,81 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    fn add_by_key(
+    /// Same as [`Cursor::first_rows`], for ranges that have the order.
+    fn in_order(
         &mut self,
-        ids: &[Id],
+        frame: &mut Frame<'_>,
+        (ranges, direction): (&[KeyRange], Direction),
+        limit: usize,
+        consume: Consume<'_>,
+    ) -> Result<bool> {
+        let read = self.read;
+        let mut pairs = ranges.iter().flat_map(|range| read.scan(range, direction));
+        let (mut found, mut done, mut has_ended) = (0, 0, false);
+        while found < limit && !has_ended {
+            has_ended = self.add_next(&mut pairs, (limit - found).max(done / 2))?;
+            done += self.rows;
+            let rows = self.finish(frame)?;
+            found += consume(frame, rows)?;
+        }
+        Ok(true)
+    }
+
+    /// Adds rows until there are `count`. Returns true if the pairs have ended before.
+    fn add_next(&mut self, pairs: Pairs<'_>, count: usize) -> Result<bool> {
+        let (read, table, mut has_ended) = (self.read, self.reader.access.table(), false);
+        while self.rows < count && !has_ended {
+            let mut keys = Vec::new();
+            while !has_ended && self.rows + keys.len() < count && keys.len() < KEYS_AT_ONCE {
+                match pairs.next().transpose().map_err(storage_error)? {
+                    Some((key, row)) if Kind::of(&key) == Some(Kind::Row) => {
+                        self.add(&key, &row)?;
+                    }
+                    Some((key, entry)) => {
+                        keys.push(row_key_of_entry(table, &key, &entry).map_err(storage_error)?);
+                    }
+                    None => has_ended = true,
+                }
+            }
+            let (mut found, mut result) = (0, Ok(()));
+            let looked_up = read.get_each(&keys, &mut |key, stored| {
+                (found, result) = (found + 1, self.add(key, stored));
+                match result {
+                    Ok(()) => ControlFlow::Continue(()),
+                    Err(_) => ControlFlow::Break(()),
+                }
+            });
+            looked_up.map_err(storage_error).and(result)?;
+            if found < keys.len() {
+                // DataFusion reports the damaged index.
+                return give_up();
+            }
+        }
+        Ok(has_ended)
+    }
+
+    /// Returns the bytes of a prefix with the values of a row, or `None` if one of them is NULL.
+    fn key(
+        &self,
+        prefix: &Prefix,
         frame: &Frame<'_>,
         batch: &Batch,
         row: usize,
-    ) -> Result<()> {
-        let mut key = self.reader.access.prefix();
-        for (id, part) in ids.iter().zip(&self.scan.keys.primary_key) {
+    ) -> Result<Option<Vec<u8>>> {
+        let keys = &self.scan.keys;
+        let index = prefix.index.map(|at| &keys.indexes[at]);
+        let mut key = lookups::prefix(&self.reader.access, index);
+        let parts = index.map_or(&keys.primary_key, |index| &index.entry);
+        for (id, part) in prefix.values.iter().zip(parts) {
             let (array, at) = frame.cell(batch, row, *id)?;
             match convert::to_values(&array.slice(at, 1), part.data_type)?.pop() {
-                None | Some(Value::Null) => return Ok(()),
-                Some(value) => encoding::put_value(&mut key, &value),
+                None | Some(Value::Null) => return Ok(None),
+                Some(value) => encoding::put_ordered(&mut key, &value, part.order),
             }
         }
-        work::step(1 + key.len() / 512).map_err(external)?;
-        match self.read.get(&key).map_err(storage_error)? {
-            Some(stored) => self.add(&(key, stored)),
-            None => Ok(()),
-        }
+        let steps = prefix.direction.map_or(1, |_| SEARCH_STEPS);
+        work::step(steps + key.len() / 512).map_err(external)?;
+        self.count_scan(&key).map(|()| Some(key))
     }
 
     fn add_found(&mut self, filters: &[Expr]) -> Result<()> {
@@ -228,14 +297,12 @@ impl<'a> Cursor<'a> {
             return give_up();
         };
         work::step(found.ranges.len()).map_err(external)?;
-        for pair in access.scan(read, &found.ranges, Direction::Forward) {
-            self.add(&pair.map_err(storage_error)?)?;
-        }
-        Ok(())
+        let mut pairs = (found.ranges.iter()).flat_map(|of| read.scan(of, Direction::Forward));
+        self.add_next(&mut pairs, usize::MAX).map(drop)
     }
 
     /// Adds a stored row if it is visible.
-    fn add(&mut self, (key, stored): &Pair) -> Result<()> {
+    fn add(&mut self, key: &[u8], stored: &[u8]) -> Result<()> {
         work::step(1).map_err(external)?;
         work::step_over(stored.len()).map_err(external)?;
         let Some(row) = self.reader.visible(key, stored).map_err(boxed)? else {
@@ -265,7 +332,8 @@ impl<'a> Cursor<'a> {
     fn push(&mut self) -> Result<()> {
         if self.rows == 0 {
             let columns = &self.reader.access.table().columns;
-            let builder = |at: &usize| ColumnBuilder::new(columns[*at].data_type);
+            let builder =
+                |at: &usize| ColumnBuilder::for_rows(columns[*at].data_type, KEYS_AT_ONCE);
             self.builders = self.positions.iter().map(builder).collect();
         }
         for (builder, at) in self.builders.iter_mut().zip(self.positions) {
@@ -304,12 +372,22 @@ impl<'a> Cursor<'a> {
                 filter => filters.push(filter),
             }
         }
-        let (totals, keys) = (self.totals, (self.scan.number, selected.finish()));
-        if self.scan.selecting.is_some() && !totals.scanned.borrow_mut().insert(keys) {
-            totals.rescans.set(totals.rescans.get() + 1);
+        self.count_scan(&selected.finish()).map(|()| Some(filters))
+    }
+
+    /// Notes the values that select the keys of a scan, or gives up if they repeat too often.
+    fn count_scan(&self, values: &impl Hash) -> Result<()> {
+        if self.scan.selecting.is_none() {
+            return Ok(());
         }
+        let (totals, mut hasher) = (self.totals, DefaultHasher::new());
+        values.hash(&mut hasher);
+        let is_new = (totals.scanned.borrow_mut()).insert((self.scan.number, hasher.finish()));
+        totals
+            .rescans
+            .set(totals.rescans.get() + usize::from(!is_new));
         match totals.rescans.get() <= DIRECT_RESCANS_MAX {
-            true => Ok(Some(filters)),
+            true => Ok(()),
             false => give_up(),
         }
     }

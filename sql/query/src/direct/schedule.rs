@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use datafusion::common::{Column, Result};
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::{AggregateFunction, Sort};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::physical_expr::aggregate::LoweredAggregateBuilder;
-use sql_functions::values::convert;
 use types::schema::Table;
 
 use super::columns::{Columns, column, give_up, id_of, ids_in};
 use super::draft::{Definition, Draft, Input, arguments, options};
 use super::join_order::{Dependencies, Parts, Reach, selecting};
+use super::prefixes::Equalities;
 use super::program::{Block, Call, Grouping, Id, Scan, Step};
 use crate::tables::covering;
 use crate::tables::index_order::Order;
@@ -157,19 +157,25 @@ impl Scheduler<'_> {
                 for condition in &*conditions {
                     filters.push(self.for_keys(condition, part, plan)?);
                 }
-                let row_key = self.row_key(keys, &filters).map(|served| {
-                    let mut positions = 0..;
-                    let is_served = |at| served.iter().any(|(_, of)| Some(*of) == at);
-                    conditions.retain(|_| !is_served(positions.next()));
-                    Vec::from_iter(served.into_iter().map(|(id, _)| id))
-                });
                 let order = match reach {
                     Reach::Row => None,
                     _ => first_order(part, is_first, keys, plan)?,
                 };
+                let may_be_covered = covering::is_possible(table, keys, &positions);
+                let equal = Equalities {
+                    filters: &filters,
+                    fields: &self.columns.fields,
+                };
+                let prefix = equal.of_row(keys).or_else(|| match &order {
+                    Some(order) => equal.of_rows(table, keys, order),
+                    None => (equal.of_rows(table, keys, &Order::Keys { descending: false }))
+                        .filter(|(prefix, _)| prefix.index.is_none() || !may_be_covered),
+                });
+                let (prefix, served) = prefix.unzip();
+                let mut others = (0..).map(|at| !served.iter().flatten().any(|of| *of == at));
+                conditions.retain(|_| others.next() == Some(true));
                 let filters = Vec::from_iter(filters.into_iter().flatten());
                 let columns = chosen(&own.columns);
-                let may_be_covered = covering::is_possible(table, keys, &positions);
                 self.scans.push((Arc::clone(table), positions));
                 Step::Scan(Scan {
                     number: self.scans.len() - 1,
@@ -177,7 +183,7 @@ impl Scheduler<'_> {
                     columns,
                     selecting: (reach != Reach::Row).then(|| selecting(keys, &filters)),
                     filters,
-                    row_key,
+                    prefix,
                     order,
                     may_be_covered,
                     is_keyed: reach > Reach::Whole,
@@ -202,31 +208,6 @@ impl Scheduler<'_> {
             }
         }
         Ok(filter)
-    }
-
-    /// Returns for each part of the primary key a column that it must equal, and the position of
-    /// that filter. The column has the same type, so equal values have the same key.
-    fn row_key(&self, keys: &TableKeys, filters: &[Option<Expr>]) -> Option<Vec<(Id, usize)>> {
-        let parts = keys.primary_key.iter().map(|part| {
-            filters.iter().enumerate().find_map(|(at, filter)| {
-                let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter.as_ref()? else {
-                    return None;
-                };
-                let ((own, Expr::Placeholder(value)) | (Expr::Placeholder(value), own)) =
-                    (&**left, &**right)
-                else {
-                    return None;
-                };
-                let id: Id = value.id.parse().ok()?;
-                let field = &self.columns.fields[id];
-                let is_same = convert::data_type(field) == part.data_type
-                    && *field.data_type() == convert::arrow_type(part.data_type)
-                    && convert::sorts_like_keys(part.data_type);
-                (*op == Operator::Eq && *own == part.expr && is_same).then_some((id, at))
-            })
-        });
-        let parts: Option<Vec<_>> = parts.collect();
-        parts.filter(|parts| !parts.is_empty())
     }
 
     fn call(&self, call: &AggregateFunction) -> Result<Call> {

@@ -13,7 +13,7 @@ use types::value::{DataType, Value};
 use super::access_paths::{AccessPath, Choices, all_keys};
 use super::bounds::bounds;
 use super::implied;
-use super::keys::{KeyPart, TableKeys, compared, has_sort_key};
+use super::keys::{IndexKeys, KeyPart, TableKeys, compared, has_sort_key};
 use super::lookups::{Lookup, with_value};
 use super::ranges::with_policies;
 use super::reader::{BATCH_ROWS_MAX, Span};
@@ -42,6 +42,17 @@ impl Order {
             let mut parts = all_keys(keys).flat_map(|(_, parts)| parts);
             parts.any(|part| part.expr == first.expr && is_sortable(part.data_type))
         })
+    }
+
+    /// Returns the direction in which a key has this order, if its first `count` parts are fixed.
+    pub fn direction(
+        &self,
+        keys: &TableKeys,
+        key: (Option<&IndexKeys>, &[KeyPart]),
+        count: usize,
+    ) -> Option<Direction> {
+        let sorted = Sorting { keys, order: self }.of(&Lookup::fixed(key, count), &[])?;
+        sorted.nulls_first.is_none().then(|| sorted.direction())
     }
 
     /// Returns the position and the order of the column of each term. Returns `None` unless all

@@ -135,6 +135,20 @@ impl<'a> Lookup<'a> {
         lookup
     }
 
+    /// Returns a lookup whose first `count` parts have one value each, without these values.
+    pub fn fixed((index, parts): (Option<&'a IndexKeys>, &'a [KeyPart]), count: usize) -> Self {
+        Lookup {
+            index,
+            parts,
+            prefixes: Vec::new(),
+            listed: count,
+            single: count,
+            limits: Vec::new(),
+            entry_filter: None,
+            is_unique: false,
+        }
+    }
+
     /// Adds the entry filter that a search index needs. Returns `None` if the filters have none for
     /// it, or if that needs more than `most` ranges.
     pub fn with_entry_filter<'e>(

@@ -23,7 +23,7 @@ pub mod implied;
 pub mod index_order;
 pub mod join_lookups;
 pub mod keys;
-mod lookups;
+pub mod lookups;
 pub mod ordered_cursor;
 pub mod provider;
 mod race;

@@ -101,13 +101,13 @@ async fn plan_for(
             writer.check(rows.iter().map(Vec::as_slice), true)?;
             let upsert = Upsert::new(context, &writer, alias, on_conflict)?;
             let upsert = upsert.with_holders(&writer, &rows)?;
-            let found = upsert.subquery_values(context, &writer, &rows).await?;
+            let found = Box::pin(upsert.subquery_values(context, &writer, &rows)).await?;
             upsert::resolve(&mut writer, &upsert, rows, found)?
         }
     };
     let row_count = changes.len() as u64;
     let returned = match returning {
-        Some(returning) => Some(returning.rows(context, &changes, !reads).await?),
+        Some(returning) => Some(Box::pin(returning.rows(context, &changes, !reads)).await?),
         None => None,
     };
     let changes = writer.without_unchanged(changes)?;
@@ -158,16 +158,15 @@ async fn source_rows(
             let columns = target_columns(table, insert, width, is_implied)?;
             let rows = without_ignored(table, insert, &columns, rows);
             check_given_in(table, insert, &columns, &rows)?;
-            let found = subquery_values(context, &rows).await?;
+            let found = Box::pin(subquery_values(context, &rows)).await?;
             literal_rows(writer, &columns, &rows, found.into_iter())?
         }
         InsertSource::DefaultValues => vec![full_row(writer, &[], Vec::new())?],
         InsertSource::Query(query) => {
             let engine = &context.planner.engine;
             let read = context.for_query();
-            let selected = engine
-                .select(read, query, &context.session, context.params)
-                .await?;
+            let selected = engine.select(read, query, &context.session, context.params);
+            let selected = Box::pin(selected).await?;
             check_count(selected.rows.len())?;
             let width = selected.columns.len();
             let columns = target_columns(table, insert, width, is_implied)?;

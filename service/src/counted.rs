@@ -88,11 +88,6 @@ impl Read for Counted {
         self.state.get(key)
     }
 
-    fn get_each(&self, keys: &[Vec<u8>], visitor: Visitor<'_>) -> storage::Result<()> {
-        self.add(keys.len() as u64);
-        self.state.get_each(keys, visitor)
-    }
-
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
         let (mut tally, pairs) = (self.tally(), self.state.scan(range, direction));
         Box::new(pairs.inspect(move |_| tally.count()))

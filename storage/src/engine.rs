@@ -106,12 +106,6 @@ pub trait Read {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
-    /// Calls `visitor` with each key and its value, until it returns [`ControlFlow::Break`]. Leaves
-    /// out the keys that have none. All keys must be of one kind. This saves time and copies.
-    fn get_each(&self, keys: &[Vec<u8>], visitor: Visitor<'_>) -> Result<()> {
-        get_each(self, keys, visitor)
-    }
-
     /// Returns the pairs in a range, ordered by key. The range must be inside one
     /// [key kind](crate::keys::Kind).
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a>;
@@ -140,16 +134,6 @@ pub trait Read {
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         None
     }
-}
-
-/// Implements [`Read::get_each`] with one lookup after the other.
-pub fn get_each<R: Read + ?Sized>(read: &R, keys: &[Vec<u8>], visitor: Visitor<'_>) -> Result<()> {
-    for key in keys {
-        if (read.get(key)?).is_some_and(|value| visitor(key, &value).is_break()) {
-            break;
-        }
-    }
-    Ok(())
 }
 
 /// Calls `visitor` with the pairs of a scan, until it returns [`ControlFlow::Break`].

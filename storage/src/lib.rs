@@ -27,6 +27,5 @@ pub mod user_bytes;
 pub use batch::{Batch, Savepoint};
 pub use engine::{
     Direction, Durability, Engine, KeyRange, Op, Pair, Read, Scan, Snapshot, Usage, Visitor,
-    get_each,
 };
 pub use error::{Error, Result};

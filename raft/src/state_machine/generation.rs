@@ -204,10 +204,6 @@ impl Read for PinnedSnapshot {
         self.snapshot.get(key)
     }
 
-    fn get_each(&self, keys: &[Vec<u8>], visitor: storage::Visitor<'_>) -> storage::Result<()> {
-        self.snapshot.get_each(keys, visitor)
-    }
-
     fn scan<'a>(&'a self, range: &KeyRange, direction: storage::Direction) -> Scan<'a> {
         self.snapshot.scan(range, direction)
     }

@@ -104,13 +104,6 @@ impl Read for Overlay {
         }
     }
 
-    fn get_each(&self, keys: &[Vec<u8>], visitor: storage::Visitor<'_>) -> Result<()> {
-        match keys.iter().any(|key| self.is_in_memory(key)) {
-            true => storage::get_each(self, keys, visitor),
-            false => self.state.get_each(keys, visitor),
-        }
-    }
-
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
         if !self.is_in_memory(&range.start) {
             return self.state.scan(range, direction);

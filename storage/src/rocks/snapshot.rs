@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use rocksdb::{DB, Range, ReadOptions, ReadTier, SnapshotWithThreadMode};
+use rocksdb::{DB, Range, ReadOptions, SnapshotWithThreadMode};
 
 use self::cell::Cell;
 use super::Database;
 use super::copies::CopiesView;
 use super::errors::database_error;
 use super::scan::{self, Pairs};
-use crate::engine::{Direction, KeyRange, Read, Scan, Visitor, get_each, visit_scan};
+use crate::engine::{Direction, KeyRange, Read, Scan, Visitor, visit_scan};
 use crate::error::Result;
 use crate::memory::map::Map;
 
@@ -81,36 +81,6 @@ impl Read for OwnedSnapshot {
         let database = self.cell.borrow_owner();
         let found = (database.db).get_cf_opt(database.family_of(key)?, key, options);
         found.map_err(|e| database_error("read", &e))
-    }
-
-    fn get_each(&self, keys: &[Vec<u8>], visitor: Visitor<'_>) -> Result<()> {
-        static X: OnceLock<bool> = OnceLock::new();
-        if *X.get_or_init(|| std::path::Path::new("/tmp/m/no-multi").exists()) {
-            return get_each(self, keys, visitor);
-        } // EXPERIMENT
-        let Some(first) = keys
-            .first()
-            .filter(|key| keys.len() > 1 && self.copy_of(key).is_none())
-        else {
-            return get_each(self, keys, visitor);
-        };
-        // All values are in memory at once, so this takes only those that are there already.
-        let mut options = ReadOptions::default();
-        options.set_snapshot(self.cell.borrow_dependent());
-        options.set_read_tier(ReadTier::BlockCache);
-        let database = self.cell.borrow_owner();
-        let family = database.family_of(first)?;
-        let cached = (database.db).batched_multi_get_cf_opt(family, keys, false, &options);
-        for (key, cached) in keys.iter().zip(cached) {
-            let flow = match cached {
-                Ok(Some(value)) => Some(visitor(key, &value)),
-                Ok(None) | Err(_) => self.get(key)?.map(|value| visitor(key, &value)),
-            };
-            if flow.is_some_and(|flow| flow.is_break()) {
-                break;
-            }
-        }
-        Ok(())
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

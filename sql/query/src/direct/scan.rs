@@ -4,7 +4,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::ControlFlow;
 
 use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::DataType as ArrowType;
@@ -38,8 +37,8 @@ use crate::tables::{lookups, ranges};
 
 /// Steps for finding the ranges of a scan.
 const SEARCH_STEPS: usize = 8;
-/// Number of rows that are looked up together.
-const KEYS_AT_ONCE: usize = 32;
+/// Number of rows for which a batch has room at first.
+const FIRST_ROWS: usize = 32;
 
 /// Rows or index entries.
 type Pairs<'p> = &'p mut dyn Iterator<Item = storage::Result<Pair>>;
@@ -214,35 +213,23 @@ impl<'a> Cursor<'a> {
 
     /// Adds rows until there are `count`. Returns true if the pairs have ended before.
     fn add_next(&mut self, pairs: Pairs<'_>, count: usize) -> Result<bool> {
-        let (read, table, mut has_ended) = (self.read, self.reader.access.table(), false);
-        while self.rows < count && !has_ended {
-            let mut keys = Vec::new();
-            while !has_ended && self.rows + keys.len() < count && keys.len() < KEYS_AT_ONCE {
-                match pairs.next().transpose().map_err(storage_error)? {
-                    Some((key, row)) if Kind::of(&key) == Some(Kind::Row) => {
-                        self.add(&key, &row)?;
-                    }
-                    Some((key, entry)) => {
-                        keys.push(row_key_of_entry(table, &key, &entry).map_err(storage_error)?);
-                    }
-                    None => has_ended = true,
-                }
+        let table = self.reader.access.table();
+        while self.rows < count {
+            let Some((key, value)) = pairs.next().transpose().map_err(storage_error)? else {
+                return Ok(true);
+            };
+            if Kind::of(&key) == Some(Kind::Row) {
+                self.add(&key, &value)?;
+                continue;
             }
-            let (mut found, mut result) = (0, Ok(()));
-            let looked_up = read.get_each(&keys, &mut |key, stored| {
-                (found, result) = (found + 1, self.add(key, stored));
-                match result {
-                    Ok(()) => ControlFlow::Continue(()),
-                    Err(_) => ControlFlow::Break(()),
-                }
-            });
-            looked_up.map_err(storage_error).and(result)?;
-            if found < keys.len() {
+            let key = row_key_of_entry(table, &key, &value).map_err(storage_error)?;
+            match self.read.get(&key).map_err(storage_error)? {
+                Some(stored) => self.add(&key, &stored)?,
                 // DataFusion reports the damaged index.
-                return give_up();
+                None => return give_up(),
             }
         }
-        Ok(has_ended)
+        Ok(false)
     }
 
     /// Returns the bytes of a prefix with the values of a row, or `None` if one of them is NULL.
@@ -332,8 +319,7 @@ impl<'a> Cursor<'a> {
     fn push(&mut self) -> Result<()> {
         if self.rows == 0 {
             let columns = &self.reader.access.table().columns;
-            let builder =
-                |at: &usize| ColumnBuilder::for_rows(columns[*at].data_type, KEYS_AT_ONCE);
+            let builder = |at: &usize| ColumnBuilder::for_rows(columns[*at].data_type, FIRST_ROWS);
             self.builders = self.positions.iter().map(builder).collect();
         }
         for (builder, at) in self.builders.iter_mut().zip(self.positions) {

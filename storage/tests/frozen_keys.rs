@@ -162,6 +162,9 @@ fn file_keys() -> Vec<(Vec<u8>, &'static str)> {
         (meta::files_to(), "00010166696c65735f746f0001"),
         (meta::walked_files(), "00010177616c6b65645f66696c65730001"),
         (meta::indexed_files(), "000101696e64657865645f66696c65730001"),
+        (queues::beside(&[9], queues::Beside::Size), "0901"),
+        (queues::beside(&[9], queues::Beside::Outcome), "0902"),
+        (queues::beside(&[9], queues::Beside::Parent), "0903"),
     ]
 }
 

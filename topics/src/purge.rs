@@ -8,6 +8,7 @@ use storage::{Batch, Read, Result, keys};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 
+use crate::groups::children::letters;
 pub use crate::groups::children::losses::purge as child;
 pub use crate::groups::history::purge as delivery;
 use crate::groups::steps::stored::{Head, Stored, without_sender};
@@ -29,7 +30,7 @@ pub fn message(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> R
         erased::forget(batch, at, (topic, &group, partition), offset)?;
     }
     if found.notes()?.origin.is_some() {
-        batch.delete(keys::queues::dead_letter(topic, partition, offset));
+        letters::remove(batch, keys::queues::dead_letter(topic, partition, offset))?;
     }
     let empty = found.erased().encode(key);
     let mut tail = Tail::load(batch, topic, partition)?;
@@ -81,6 +82,10 @@ pub fn step(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> Resu
 
 /// Erases the signals of `user` from the mark of a dead letter under this key.
 pub fn dead_letter(batch: &mut Batch, user: &str, key: &[u8]) -> Result<()> {
+    // The records beside a mark go with it.
+    if !keys::queues::split_mark(key).1.is_empty() {
+        return Ok(());
+    }
     let mark: Option<DeadLetterMark> = record::load(batch, key)?;
     let is_own = |step: &Step| step.sender == user;
     if let Some(mut mark) = mark.filter(|mark| mark.steps.iter().any(is_own)) {

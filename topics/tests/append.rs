@@ -179,6 +179,7 @@ fn all_keys_of_a_topic_are_under_its_prefixes() {
         limit: 1,
         lease_ms: 1,
         max_bytes: 0,
+        hash: 0,
     };
     topics::groups::claim(&mut batch, at(), &claim)
         .unwrap()

@@ -87,6 +87,7 @@ impl World {
             limit,
             lease_ms: 100,
             max_bytes: 0,
+            hash: 0,
         };
         match self
             .apply(|batch, at| groups::claim(batch, at, &claim))

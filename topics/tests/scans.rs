@@ -124,6 +124,7 @@ impl World {
             limit: 1,
             lease_ms,
             max_bytes: 0,
+            hash: 0,
         };
         match self.apply(|batch, at| groups::claim(batch, at, &claim)) {
             Ok(CommandResult::Granted(grant)) => grant,

@@ -165,6 +165,7 @@ mod tests {
                 limit: 1,
                 lease_ms: 1_000,
                 max_bytes: 0,
+                hash: 0,
             };
             match self.woken(|batch, at| groups::claim(batch, at, &claim)).1 {
                 Ok(Ok(CommandResult::Granted(grant))) => grant.lease_id,

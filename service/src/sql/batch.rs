@@ -35,6 +35,9 @@ struct StatementBatch<'a> {
 pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<SqlResponse> {
     let (began, session, request) = (Instant::now(), &cx.call.session, cx.request);
     let next = next_claim(&cx)?;
+    if let Some(next) = &next {
+        Box::pin(cx.service.topics.abandon(next, cx.call)).await?;
+    }
     if let Some(id) = &session.locks
         && !cx.service.locks.enter(id, cx.running.canceller())
     {

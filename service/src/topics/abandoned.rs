@@ -2,9 +2,9 @@
 //!
 //! A node that hangs or dies cannot release the leases that the leader has granted to its clients.
 //! So a consumer gives each claim an id, and lists the ids that it has abandoned in a later one.
-//! Only the memory of the leader has these ids. Without them, the leases expire as usual.
+//! The leader remembers the ids. A lease has the hash of its id, which a new leader reads once.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,14 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use types::Result;
+use types::command::Release;
+use types::ids::Term;
 use types::limits::ABANDONED_CLAIMS_MAX;
 
-use super::wire::ReleaseRequest;
+use super::wire::{ClaimRequest, ReleaseRequest};
 use super::{TopicService, bad_input, check_name};
 use crate::call::{Call, CallFailure};
+use crate::consensus::stopping;
 use crate::limits::{CLAIM_ID_KEEP_MS, CLAIM_IDS_MAX};
 use crate::reserve::Roles;
 use crate::share::{Share, Shares};
@@ -51,6 +54,22 @@ struct OwnClaims {
 fn key(user: &str, id: &str) -> Key {
     let hash = Sha256::new_with_prefix((user.len() as u64).to_be_bytes());
     hash.chain_update(user).chain_update(id).finalize().into()
+}
+
+/// Returns the hash that the lease of a user's claim keeps.
+pub fn hash(user: &str, id: &str) -> u64 {
+    u64::from_be_bytes(key(user, id).first_chunk().copied().unwrap_or_default())
+}
+
+/// The leases that earlier leaders have granted. Clones are cheap.
+#[derive(Clone, Default)]
+pub struct Inherited(Arc<tokio::sync::Mutex<Option<Legacy>>>);
+
+struct Legacy {
+    term: Term,
+    read_at: Instant,
+    /// The leases that held messages then, by the hashes of their claims.
+    leases: BTreeMap<u64, Release>,
 }
 
 impl Claims {
@@ -146,16 +165,19 @@ pub fn check_ids(ids: &wire::topics::ConsumeRequest) -> Result<()> {
 }
 
 impl TopicService {
-    /// Releases the leases that this leader has granted to the caller's claims with these ids.
-    pub(super) async fn abandon(&self, ids: &[String], call: &Call) -> Result<(), CallFailure> {
-        if ids.is_empty() {
+    /// Releases the leases of the claims that a request abandons. Also releases its own lease, if
+    /// the request is repeated because an earlier leader has not answered it.
+    pub async fn abandon(&self, request: &ClaimRequest, call: &Call) -> Result<(), CallFailure> {
+        let ids = || request.abandoned.iter().chain(&request.id);
+        if ids().next().is_none() {
             return Ok(());
         }
-        self.consensus.planning_view_for(call).await?;
-        let (user, now) = (&call.caller()?.user, Instant::now());
-        let leases = ids
-            .iter()
-            .filter_map(|id| self.claims.abandon(user, id, now));
+        let user = &call.caller()?.user;
+        let hashes = Vec::from_iter(ids().map(|id| hash(user, id)));
+        let inherited = self.take_inherited(&hashes, call).await?;
+        let own =
+            (request.abandoned.iter()).map(|id| self.claims.abandon(user, id, Instant::now()));
+        let leases = own.flatten().chain(inherited);
         // If a release fails, or this request ends first, dropping `held` tries once more.
         let held: Vec<_> = leases.map(|lease| self.held(lease)).collect();
         let releases = held.into_iter().map(|held| async move {
@@ -165,6 +187,39 @@ impl TopicService {
         });
         join_all(releases).await;
         Ok(())
+    }
+
+    /// Returns the leases that earlier leaders have granted to these claims, each only once.
+    async fn take_inherited(
+        &self,
+        hashes: &[u64],
+        call: &Call,
+    ) -> Result<Vec<ReleaseRequest>, CallFailure> {
+        let (view, term) = self.consensus.planning_view(call.deadline.at()).await?;
+        let mut known = self.inherited.0.lock().await;
+        let legacy = match &mut *known {
+            Some(legacy) if legacy.term >= term => legacy,
+            outdated => {
+                let read = move || topics::groups::releases_by_claim(&*view.state);
+                let leases = tokio::task::spawn_blocking(read).await;
+                outdated.insert(Legacy {
+                    term,
+                    read_at: Instant::now(),
+                    leases: self.consensus.stored(leases.map_err(|_| stopping())?)?,
+                })
+            }
+        };
+        if legacy.read_at.elapsed() >= KEEP {
+            legacy.leases.clear();
+        }
+        let found = hashes.iter().filter_map(|hash| legacy.leases.remove(hash));
+        let request = |release: Release| ReleaseRequest {
+            topic_id: release.topic_id,
+            group: release.group,
+            lease_id: release.lease_id,
+            from_offset: 0,
+        };
+        Ok(found.map(request).collect())
     }
 }
 

@@ -83,7 +83,7 @@ impl Handler for AckAndClaim {
         context: CallContext<'_>,
     ) -> HandlerResult<ClaimReply> {
         let (call, nothing) = (context.call, ClaimReply::default());
-        topics.abandon(&claim.abandoned, call).await?;
+        topics.abandon(&claim, call).await?;
         let build = |topic: &Topic| ack_command(&ack, topic);
         let acked = topics.command_with(call, &ack.topic_id, &nothing, build, Some(&claim));
         let (reply, claimed) = acked.await?;

@@ -12,7 +12,7 @@ use types::{Error, limits};
 
 use super::grants::{Claimed, granted};
 use super::wire::{ClaimReply, ClaimRequest, Start};
-use super::{TopicService, check_partition, max_bytes};
+use super::{TopicService, abandoned, check_partition, max_bytes};
 use crate::call::{CallFailure, Caller};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
@@ -45,7 +45,7 @@ impl Handler for Claim {
         context: CallContext<'_>,
     ) -> HandlerResult<ClaimReply> {
         let call = context.call;
-        topics.abandon(&request.abandoned, call).await?;
+        topics.abandon(&request, call).await?;
         let wait_until = call.wait_until.unwrap_or_else(Instant::now);
         let claimed = topics
             .claim_at_leader(&request, call.caller()?, wait_until, call.deadline.at())
@@ -68,6 +68,7 @@ impl Start {
 /// A consumer's request for messages.
 pub(super) struct Claiming<'a> {
     pub request: &'a ClaimRequest,
+    pub user: &'a str,
     /// The time of its arrival.
     pub since: Instant,
     pub wait_until: Instant,
@@ -96,6 +97,7 @@ impl TopicService {
     ) -> Result<Claimed, CallFailure> {
         let claiming = Claiming {
             request,
+            user: &caller.user,
             since: Instant::now(),
             wait_until: deadline.min(wait_until),
             deadline,
@@ -106,7 +108,7 @@ impl TopicService {
         loop {
             let (view, term) = self.consensus.planning_view(deadline).await?;
             let topic = self.topic_in(&view, &request.topic)?;
-            let (claim, outlook) = self.plan_claim(&view, &topic, request)?;
+            let (claim, outlook) = self.plan_claim(&view, &topic, (request, &caller.user))?;
             let is_empty = matches!(outlook, Outlook::Nothing { .. });
             if is_empty && confirmed {
                 return Ok(self.nothing(&view, &claim)?);
@@ -160,7 +162,7 @@ impl TopicService {
         &self,
         view: &View,
         topic: &Topic,
-        request: &ClaimRequest,
+        (request, user): (&ClaimRequest, &str),
     ) -> Result<(command::Claim, Outlook), Error> {
         let (state, now) = (&*view.state, self.consensus.raft().now());
         let (group, partition) = (&request.group, request.partition);
@@ -180,6 +182,7 @@ impl TopicService {
             },
             // For the command, 0 means no limit.
             max_bytes: max_bytes(request.max_bytes).max(1) as u64,
+            hash: (request.id.as_ref()).map_or(0, |id| abandoned::hash(user, id)),
         };
         let nothing_for = |ms: u64| Outlook::Nothing {
             until: Some(

@@ -41,7 +41,7 @@ use types::limits::NAME_MAX_BYTES;
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
-use self::abandoned::RecentClaims;
+use self::abandoned::{Inherited, RecentClaims};
 use self::queues::GroupQueues;
 use self::wake_ups::WokenGroups;
 use super::access::Accounts;
@@ -77,6 +77,7 @@ pub struct TopicService {
     readiness: Readiness,
     queues: GroupQueues,
     claims: RecentClaims,
+    inherited: Inherited,
     wake_ups: WokenGroups,
     /// The definitions of the tables whose rows are in messages.
     definitions: Arc<Definitions>,
@@ -105,6 +106,7 @@ impl TopicService {
             readiness,
             queues: GroupQueues::default(),
             claims: RecentClaims::new(&roles),
+            inherited: Inherited::default(),
             wake_ups: WokenGroups::default(),
             definitions: Arc::default(),
             streams: Shares::of_users(STREAMS_OPEN_MAX, &roles),

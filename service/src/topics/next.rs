@@ -67,7 +67,7 @@ impl TopicService {
     ) -> Result<(LogIndex, Outcome, Option<Claimed>), CallFailure> {
         let caller = call.caller()?;
         let added = match (next, &spill) {
-            (Some(next), None) => self.add_claim(&mut envelope, next)?,
+            (Some(next), None) => self.add_claim(&mut envelope, next, &caller.user)?,
             _ => None,
         };
         let Some((topic, claim)) = added else {
@@ -91,6 +91,7 @@ impl TopicService {
         &self,
         envelope: &mut Envelope,
         next: &ClaimRequest,
+        user: &str,
     ) -> Result<Option<(Arc<Topic>, Claim)>> {
         // A later command could drop the topic or the group.
         let last = envelope.commands.last();
@@ -106,7 +107,7 @@ impl TopicService {
             group: ack.group.clone(),
             ..next.clone()
         };
-        let (claim, outlook) = self.plan_claim(&view, &topic.record, &request)?;
+        let (claim, outlook) = self.plan_claim(&view, &topic.record, (&request, user))?;
         // Apply can refuse a claim that has to set a position. Otherwise claim even if nothing is
         // ready, because the acknowledgement or an entry in flight may change that.
         if matches!(outlook, Outlook::NoPosition) {

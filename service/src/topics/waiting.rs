@@ -79,7 +79,8 @@ impl TopicService {
             leadership.borrow_and_update();
             let (view, now) = consensus.planning_view(claiming.deadline).await?;
             let topic = self.topic_in(&view, &claiming.request.topic)?;
-            let (current, outlook) = self.plan_claim(&view, &topic, claiming.request)?;
+            let (current, outlook) =
+                self.plan_claim(&view, &topic, (claiming.request, claiming.user))?;
             let again = match outlook {
                 _ if (&current, now) != (claim, term) => return Ok(false),
                 Outlook::NoPosition | Outlook::Ready => return Ok(true),

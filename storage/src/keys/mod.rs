@@ -38,7 +38,7 @@
 //! | ByteLimit | 29 | | version, `user_max_bytes` of the cluster (u64) if it is set |
 //! | Message | 30 | topic id, partition (u32), offset (u64) | see `topics::message` |
 //! | Tail | 31 | topic id, partition (u32) | earliest, next offset, bytes, two chains (u64 each) |
-//! | DeadLetter | 32 | topic id, partition (u32), offset (u64) | `types::queue::DeadLetterMark` |
+//! | DeadLetter | 32 | topic id, partition (u32), offset (u64), part | see [`queues::Beside`] |
 //! | Redriven | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
 //! | MessageLimit | 34 | topic id, user or nothing | version, JSON |
 //! | MessageCount | 35 | topic id, user or nothing | see `topics::message_limits` |

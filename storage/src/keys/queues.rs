@@ -82,6 +82,28 @@ pub fn dead_letter(topic: TopicId, partition: PartitionId, offset: Offset) -> Ve
     numbered(&key, offset)
 }
 
+/// The records that follow the `types::queue::DeadLetterMark` under a [`dead_letter`] key, and are
+/// removed with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Beside {
+    /// The size of the outcomes of the letter's children.
+    Size = 1,
+    /// An outcome that has changed since the letter was sent. The name of the child follows.
+    Outcome = 2,
+    /// The place of the dead letter of its parent.
+    Parent = 3,
+}
+
+/// The key or the prefix of such a record.
+pub fn beside(mark: &[u8], part: Beside) -> Vec<u8> {
+    [mark, &[part as u8]].concat()
+}
+
+/// Splits a key of that kind into its [`dead_letter`] key and the rest, which is empty for a mark.
+pub fn split_mark(key: &[u8]) -> (&[u8], &[u8]) {
+    key.split_at(key.len().min(dead_letter(0, 0, 0).len()))
+}
+
 /// Returns the partition and the offset in a [`dead_letter`] key.
 pub fn split_dead_letter(key: &[u8]) -> Result<(PartitionId, Offset), MalformedKey> {
     let mut rest = key

@@ -85,6 +85,9 @@ pub(super) fn tail(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
 }
 
 pub(super) fn dead_letter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    if !keys::queues::split_mark(key).1.is_empty() {
+        return children::beside(state, key, stored);
+    }
     let mut fields = Fields::of(key);
     let (topic, partition, offset) = (fields.u32()?, fields.u32()?, fields.u64()?);
     state.partitions_with_queues(topic)?;
@@ -98,10 +101,10 @@ pub(super) fn dead_letter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resul
         "the message is no dead letter of group {:?}",
         mark.group
     );
-    let here = Some(DeadLetterPlace {
+    let here = DeadLetterPlace {
         topic_id: topic,
         partition,
         offset,
-    });
-    (mark.steps.iter()).try_for_each(|step| children::step(state, step, |link| link.letter == here))
+    };
+    children::letter(state, here, mark.steps)
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use storage::{Batch, Read, keys};
+use types::Feature;
 use types::command::{Claim, StartAt};
 use types::ids::{Offset, PartitionId};
 use types::limits::{CONSUME_LIMIT_MAX, LEASE_MAX_MS, NAME_MAX_BYTES};
@@ -338,6 +339,10 @@ fn store_lease(
         expires: expires(at, command),
         held: granted.iter().map(|range| range.end - range.start).sum(),
         lost: false,
+        claim_hash: match Feature::ClaimHashes.is_in(at.apply_version) {
+            true => command.hash,
+            false => 0,
+        },
         granted: granted
             .iter()
             .map(|range| RangeRecord {

@@ -180,6 +180,9 @@ pub struct LeaseRecord {
     /// All offsets that the lease was granted, as ascending, disjoint ranges.
     #[prost(message, repeated, tag = "6")]
     pub granted: Vec<RangeRecord>,
+    /// See [`types::command::Claim::hash`].
+    #[prost(fixed64, tag = "7")]
+    pub claim_hash: u64,
 }
 
 /// A range of offsets.
@@ -295,8 +298,17 @@ mod tests {
             held: 2,
             lost: true,
             granted: vec![RangeRecord { start: 3, end: 5 }],
+            claim_hash: 0,
         };
         assert_eq!(hex(&lease), "0801120163180520022801320408031005");
+        let claim_hash = 7;
+        assert!(
+            hex(&LeaseRecord {
+                claim_hash,
+                ..lease
+            })
+            .ends_with("1005390700000000000000")
+        );
         let kinds = [SegmentKind::Leased, SegmentKind::Ready, SegmentKind::Done];
         assert_eq!(kinds.map(i32::from), [0, 1, 2]);
     }

@@ -10,6 +10,7 @@ use types::ids::{Offset, PartitionId};
 use types::limits;
 use types::outcome::CommandResult;
 
+use super::children::revival;
 use super::failure::{CommandFailure, into_result, invalid};
 use super::queue::{self, index::Index, options::options};
 use super::record::{self, Cursor, Group};
@@ -92,16 +93,10 @@ fn run(
         (false, Some(one)) => cancel_leases(batch, command, one)?,
     }
     let options = options(batch, topic_id, &command.group)?;
-    if Feature::KeptSteps.is_in(at.apply_version)
-        && let Some(dead) = options.as_ref().and_then(|of| of.dead_letter)
-    {
-        queue::dead_letters::take_steps(
-            batch,
-            (topic_id, &command.group),
-            dead.topic_id,
-            &targets,
-        )?;
-    }
+    let take = |options| {
+        queue::dead_letters::take_steps(batch, at, (topic_id, &command.group), options, &targets)
+    };
+    let children = options.as_ref().map(take).transpose()?.unwrap_or_default();
     for &(partition, offset) in &targets {
         let has_kept = set(batch, at, command, partition, offset)?;
         // Signals and cancels reach only the messages in the index.
@@ -111,6 +106,7 @@ fn run(
             index.finish()?;
         }
     }
+    revival::revive(batch, children)?;
     Ok(CommandResult::Done)
 }
 

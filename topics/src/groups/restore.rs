@@ -97,6 +97,7 @@ mod tests {
             limit,
             lease_ms: 60_000,
             max_bytes: 0,
+            hash: 0,
         };
         match world.apply(now, |batch, at| claim(batch, at, &command)) {
             Ok(CommandResult::Granted(grant)) => grant,

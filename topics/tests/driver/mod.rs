@@ -436,6 +436,7 @@ impl Driver {
             limit: words.get("limit", 100),
             lease_ms: words.get("lease_ms", 60_000),
             max_bytes: 0,
+            hash: 0,
         };
         self.apply(|batch, at| groups::claim(batch, at, &command))
     }

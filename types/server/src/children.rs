@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::history::DeadLetterPlace;
 use crate::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
 /// A message in a group.
@@ -72,7 +73,7 @@ pub struct Child {
     /// The child's message. None if the parent was cancelled before it could be appended.
     #[prost(message, optional, tag = "1")]
     pub job: Option<JobPlace>,
-    /// The state. It changes at most once.
+    /// The state. Only the return of its dead letter changes an outcome.
     #[prost(enumeration = "ChildState", tag = "2")]
     pub state: i32,
     /// The result as JSON if the child is done, and else the reason of its end, or empty.
@@ -81,6 +82,9 @@ pub struct Child {
     /// Lease time of its end.
     #[prost(uint64, tag = "4")]
     pub ended_at: LeaseTimeMs,
+    /// Its dead letter, if it has failed. Entries before version 14 of apply store none.
+    #[prost(message, optional, tag = "5")]
+    pub letter: Option<DeadLetterPlace>,
 }
 
 /// The states of a [`Child`]. The numbers are on disks and must never change.
@@ -146,11 +150,17 @@ mod tests {
                 state: ChildState::Lost.into(),
                 text: "x".to_owned(),
                 ended_at: 4,
+                letter: None,
             })),
             children: vec!["c".to_owned()],
             ..Step::default()
         };
         let frozen = b"\x52\x09\x0a\x00\x10\x04\x1a\x01x\x20\x04\x5a\x01c";
         assert_eq!(step.encode_to_vec(), frozen);
+        let dead = Child {
+            letter: Some(DeadLetterPlace::default()),
+            ..Child::default()
+        };
+        assert_eq!(dead.encode_to_vec(), b"\x2a\x00");
     }
 }

@@ -211,4 +211,15 @@ features! {
     SearchIndexes = 13,
     /// The setting `files_to`, and the records of files in buckets.
     FilesTo = 13,
+    /// A lease keeps the hash of its claim's id.
+    ClaimHashes = 14,
+    /// A dead letter that returns is a child again, and reopens its outcome. The outcomes for a
+    /// dead parent are stored beside its mark.
+    RevivedChildren = 14,
+    /// `Reset` counts all dead letters of the messages that it delivers again as returned.
+    ResetLetters = 14,
+    /// `Notify` is refused if it may have missed a job.
+    CompleteSearches = 14,
+    /// The refusal of a `Spawn` in a full family has a reason of its own.
+    FullFamilies = 14,
 }

@@ -30,6 +30,8 @@ reasons! {
     UserMaxBytes = "USER_MAX_BYTES",
     /// A value, a row, a transaction or another object is too large.
     SizeLimit = "SIZE_LIMIT",
+    /// A job has too many unfinished descendants.
+    UnfinishedDescendants = "UNFINISHED_DESCENDANTS",
     /// The user has reached the limit of a topic.
     MessageLimit = "MESSAGE_LIMIT",
     /// The user has reached `user_log_bytes_per_hour`.

@@ -433,6 +433,7 @@ fn group_command(step: &Step, model: &Model) -> CommandKind {
             limit,
             lease_ms,
             max_bytes: 0,
+            hash: 0,
         }),
         Step::AckLease { .. } | Step::AckUpto { .. } => CommandKind::Ack(ack(step, model)),
         Step::Nack {

@@ -110,6 +110,7 @@ pub fn rich_database() -> Database {
     ));
     database.search_indexes();
     database.steps_and_cancels();
+    database.dead_family();
     crate::files::bucket::tests::add_records(&mut database);
     database.records_without_statements();
     database
@@ -277,6 +278,23 @@ impl Database {
             ..Envelope::default()
         });
         assert_eq!(results[1..], [1, 1].map(CommandResult::Reached));
+    }
+
+    /// Adds a parent and its child, which are both dead letters.
+    fn dead_family(&mut self) {
+        self.run(
+            "CREATE CONSUMER GROUP 'doomed' ON events FROM LATEST
+                WITH (dead_letter = 'dead', ordered_by_key = true, max_in_flight_per_user = 2);
+             PUBLISH INTO events VALUES ('parent', '1')",
+        );
+        let job = |lease: String| format!("events GROUP 'doomed' LEASE '{lease}'");
+        let parent = job(self.claim("doomed", 1));
+        self.run(&format!(
+            "SPAWN {parent} NAME 'part' INTO events GROUP 'doomed' PAYLOAD '1';
+             NACK {parent} WITH (reject = true)"
+        ));
+        let child = job(self.claim("doomed", 1));
+        self.run(&format!("NACK {child} WITH (reject = true)"));
     }
 
     /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, the

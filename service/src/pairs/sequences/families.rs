@@ -1,5 +1,5 @@
-//! The promises about children: each is appended once, its first outcome is final and wakes its
-//! parent, and a cancel reaches all descendants.
+//! The promises about children: each is appended once, its outcome wakes its parent and is final
+//! unless its dead letter returns, and a cancel reaches all descendants.
 //!
 //! The checks read none of the records that link jobs. They derive each outcome from the commit in
 //! which the child leaves its group, and compare it with what a worker of the parent can see.
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use storage::{Batch, Read, purges};
 use topics::{fetch, groups};
-use types::command::{CommandKind, LeasedMessage, Notify, Spawn, Wait};
-use types::outcome::CommandResult;
+use types::command::{CommandKind, LeasedMessage, Notify, ResetGroup, Spawn, Wait};
+use types::outcome::{CommandResult, Grant, GrantedRange};
 use types::pending::PendingState;
 use types::steps::{Step, StepState};
 
@@ -34,6 +34,19 @@ struct Child {
     result: Value,
     /// The first outcome that its parent has seen.
     seen: Option<Value>,
+    /// The user who has written the message of `root`.
+    author: String,
+    revival: Revival,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Revival {
+    /// The return of its dead letter must reopen its outcome.
+    Reopens,
+    /// Its parent may keep a failure.
+    MayFail,
+    /// A reset or a second letter may have revived it, so nothing is checked.
+    Unknown,
 }
 
 #[derive(Default)]
@@ -68,6 +81,20 @@ impl Families {
         {
             return Err(format!("{job:?} has the child {child:?}"));
         }
+        self.go_on(parent);
+        let grant = Grant {
+            partition: parent.2,
+            ranges: vec![GrantedRange {
+                start: parent.3,
+                end: parent.3 + 1,
+                deliveries: 1,
+            }],
+            lease_id: String::new(),
+            expires: 0,
+            has_more: false,
+        };
+        let own = fetch::fetch_granted(&*commit.before, (parent.0, &parent.1), &grant, usize::MAX);
+        let author = own.unwrap().0[0].message().unwrap().author().unwrap();
         let above = self.children.iter().find(|of| of.id == *parent);
         let root = above.map_or(parent, |of| &of.root).clone();
         let key = above.map_or(&job.key, |of| &of.key).clone();
@@ -85,17 +112,64 @@ impl Families {
             ends: &[],
             result: Value::Null,
             seen: None,
+            author,
+            revival: Revival::Reopens,
         });
         Ok(())
     }
 
+    /// Records that a job has stored something, so that it may keep the failures of its children.
+    pub fn go_on(&mut self, parent: &Id) {
+        for child in self.children.iter_mut().filter(|of| of.parent == *parent) {
+            if child.ends.contains(&"failed") && child.revival == Revival::Reopens {
+                child.revival = Revival::MayFail;
+            }
+        }
+    }
+
+    /// Records the return of a dead letter.
+    pub fn redrive(&mut self, commit: &Commit, id: &Id) {
+        let Some(child) = self.children.iter_mut().rfind(|of| of.id == *id) else {
+            return;
+        };
+        let (before, after) = (&*commit.before, &*commit.after);
+        if child.ends != ["failed"] || is_open(before, id) || !is_open(after, id) {
+            child.revival = Revival::Unknown;
+            return;
+        }
+        (child.is_final, child.ends, child.seen) = (false, &[], None);
+        let is_used = message(before, &child.parent).is_some_and(|of| is_leased(&of));
+        if is_used && child.revival == Revival::Reopens {
+            child.revival = Revival::MayFail;
+        }
+        let reopens = child.revival == Revival::Reopens;
+        self.note(reopens, "a child that is redriven");
+    }
+
+    /// Records a reset, which returns those dead letters that still exist.
+    pub fn reset(&mut self, reset: &ResetGroup) {
+        for child in self
+            .children
+            .iter_mut()
+            .filter(|of| of.ends.contains(&"failed"))
+        {
+            if (child.id.0, &child.id.1) == (reset.topic_id, &reset.group) {
+                child.revival = Revival::Unknown;
+            }
+        }
+    }
+
     /// Records a WAIT. Waits with the same name must have the same children.
     pub fn wait(&mut self, commit: &Commit, parent: &Id, wait: &Wait, step: &Step) {
+        if step.state() != StepState::Joined || wait.all().len() > 1 {
+            self.go_on(parent);
+        }
         if step.state() == StepState::Waiting {
             let names: Vec<_> = wait.all().into_iter().flat_map(|of| of.children).collect();
             let mut joined = self.of(&*commit.before, parent, &wait.message);
             joined.retain(|at| names.contains(&self.children[*at].name));
-            if !joined.is_empty() {
+            let is_known = |at: &usize| self.children[*at].revival != Revival::Unknown;
+            if !joined.is_empty() && joined.iter().all(is_known) {
                 self.joins.insert(parent.clone(), joined);
             }
         }
@@ -119,12 +193,12 @@ impl Families {
             let is_reached = options.is_some_and(|of| {
                 of.ordered_by_key && (of.user_signals || !notify.needs_user_signals)
             });
-            let named = (
-                notify.topic_id,
-                &notify.key,
-                notify.user.as_deref().unwrap_or_default(),
-            );
-            if !is_reached || named != (root.0, &child.key, child.user.as_str()) || child.is_final {
+            let is_own = match &notify.user {
+                Some(user) => *user == child.author,
+                None => child.user.is_empty(),
+            };
+            let is_named = is_own && (notify.topic_id, &notify.key) == (root.0, &child.key);
+            if !is_reached || !is_named || child.is_final || child.revival == Revival::Unknown {
                 continue;
             }
             child.is_final = true;
@@ -299,6 +373,11 @@ impl Child {
     fn check(&mut self, commit: &Commit, join: &Step) -> Result<(), String> {
         let outcomes: Value = serde_json::from_str(&join.result).unwrap_or_default();
         let (id, outcome) = (&self.id, &outcomes[0]);
+        if self.revival == Revival::Unknown
+            || (self.revival == Revival::MayFail && outcome["state"] == "failed")
+        {
+            return Ok(());
+        }
         if let Some(first) = self.seen.as_ref().filter(|first| *first != outcome) {
             return Err(format!("the outcome {first} of {id:?} becomes {outcome}"));
         }

@@ -10,7 +10,7 @@ use topics::{fetch, groups};
 use types::command::{CommandKind, LeasedMessage, Notify, Position, Redrive, ResetGroup};
 use types::ids::{Offset, TopicId};
 use types::outcome::{CommandResult, Grant};
-use types::pending::PendingState;
+use types::pending::{PendingMessage, PendingState};
 use types::steps::StepState;
 
 use super::families::Families;
@@ -23,6 +23,7 @@ struct Job {
     /// The last lease, until its worker lets the message go.
     lease: Option<String>,
     is_finished: bool,
+    is_acknowledged: bool,
     /// The situation that a child's outcome reaches, if it arrives before the next delivery.
     situation: Option<&'static str>,
     steps: BTreeSet<String>,
@@ -35,6 +36,8 @@ pub struct Ledger {
     jobs: BTreeMap<Id, Job>,
     /// The messages that have begun again, so that a dead letter may have other steps.
     repeated: BTreeSet<Id>,
+    /// The messages of groups that were dropped. A new group of that name can get their letters.
+    dropped: BTreeSet<Id>,
     families: Families,
     /// The group of the last lease.
     pub last_group: String,
@@ -58,8 +61,10 @@ impl Ledger {
                 .unwrap()
                 .is_none()
         };
-        self.repeated
-            .extend(self.jobs.extract_if(.., is_dropped).map(|(id, _)| id));
+        for (id, _) in self.jobs.extract_if(.., is_dropped) {
+            self.repeated.insert(id.clone());
+            self.dropped.insert(id);
+        }
         let situation = |id: &Id| self.jobs.get(id)?.situation;
         self.families.settle(commit, &situation)?;
         for (id, job) in &self.jobs {
@@ -106,6 +111,9 @@ impl Ledger {
                 }
             }
             (CommandKind::StoreStep(step), _) => {
+                if let Some(id) = self.leased(&*commit.before, &step.message) {
+                    self.families.go_on(&id);
+                }
                 if let [job] =
                     &mut self.held(&step.message.lease_id, step.message.offset.as_slice())[..]
                     && !job.steps.insert(step.name.clone())
@@ -133,8 +141,11 @@ impl Ledger {
                 }
             }
             (CommandKind::Notify(notify), _) => return self.notify(commit, notify),
-            (CommandKind::Reset(reset), _) => self.reset(&*commit.before, reset),
-            (CommandKind::Redrive(redrive), _) => self.redrive(&*commit.before, redrive),
+            (CommandKind::Reset(reset), _) => {
+                self.families.reset(reset);
+                self.reset(&*commit.before, reset);
+            }
+            (CommandKind::Redrive(redrive), _) => return self.redrive(commit, redrive),
             _ => {}
         }
         Ok(())
@@ -242,6 +253,7 @@ impl Ledger {
                 Some(_) => {}
             }
         }
+        check_unindexed(commit, notify, &before)?;
         if notify.signal.is_none() {
             for child in self.families.cancel(commit, notify)? {
                 self.jobs.entry(child).or_default().is_finished = true;
@@ -289,7 +301,8 @@ impl Ledger {
         }
     }
 
-    fn redrive(&mut self, before: &dyn Read, redrive: &Redrive) {
+    fn redrive(&mut self, commit: &Commit, redrive: &Redrive) -> Result<(), String> {
+        let before = &*commit.before;
         for letter in &redrive.letters {
             let key = keys::message(redrive.topic_id, letter.partition, letter.offset);
             if let Some(stored) = before.get(&key).unwrap()
@@ -306,19 +319,61 @@ impl Ledger {
                     origin.offset,
                 );
                 let job = self.jobs.entry(id.clone()).or_default();
+                if std::mem::take(&mut job.is_acknowledged) && !self.dropped.contains(&id) {
+                    return Err(format!("REDRIVE repeats the finished job {id:?}"));
+                }
                 (job.is_finished, job.situation) = (false, None);
                 if self.repeated.contains(&id) {
                     job.steps.clear();
                 }
+                self.families.redrive(commit, &id);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A cancel must not leave a job of its key beyond the index, nor a signal the only ones.
+fn check_unindexed(
+    commit: &Commit,
+    notify: &Notify,
+    indexed: &BTreeMap<Id, PendingMessage>,
+) -> Result<(), String> {
+    let (state, topic) = (&*commit.before, notify.topic_id);
+    let sender = (notify.user.as_deref().unwrap_or_default(), &*notify.key);
+    for at in groups::positions(state, Some(topic)).map(Result::unwrap) {
+        let options = groups::options(state, topic, &at.group)
+            .unwrap()
+            .unwrap_or_default();
+        let has_indexed = indexed
+            .iter()
+            .any(|(id, of)| id.1 == at.group && (&*of.user, &*of.key) == sender);
+        if !options.ordered_by_key
+            || (notify.needs_user_signals && !options.user_signals)
+            || (notify.signal.is_some() && has_indexed)
+        {
+            continue;
+        }
+        let from = at
+            .next
+            .max(fetch::tail(state, topic, at.partition).unwrap().earliest);
+        for found in fetch::fetch(state, topic, at.partition, from, u32::MAX, usize::MAX).unwrap() {
+            if found.message().unwrap().sender() == sender {
+                return Err(format!(
+                    "the search misses the unindexed offset {}",
+                    found.offset
+                ));
             }
         }
     }
+    Ok(())
 }
 
 impl Job {
     fn finished() -> Job {
         Job {
             is_finished: true,
+            is_acknowledged: true,
             ..Job::default()
         }
     }

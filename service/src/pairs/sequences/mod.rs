@@ -237,17 +237,59 @@ themes! {
     searches: 2, 10;
 }
 
-/// Version 12 of apply has these faults, and old entries keep their meaning.
+/// Earlier versions of apply have these faults, and old entries keep their meaning.
 #[test]
 #[ignore = "full tier"]
-fn the_faults_of_an_earlier_version_are_found() {
-    let (theme, mut empty) = (Theme::read("operators"), Database::new());
-    empty.run(&Case::parse("", "!version 12")).unwrap().unwrap();
-    let mut faults = vec![
+fn the_faults_of_earlier_versions_are_found() {
+    let faults = vec![
         ("has lost steps", "REDRIVE"),
         ("gets the finished offset", "CANCEL"),
         ("misses its signal", "RESET"),
     ];
+    find(12, "operators", faults);
+    find(
+        13,
+        "operators",
+        vec![("repeats the finished job", "CANCEL")],
+    );
+    find(13, "children", vec![("the cancel of", "RESET")]);
+}
+
+/// Too many statements for a random sequence.
+#[test]
+#[ignore = "full tier"]
+fn a_cancel_that_misses_a_family_behind_those_of_others_is_found() {
+    let setup = "CREATE NAMESPACE s ;; CREATE USER ann ;; CREATE USER bob ;; CREATE TOPIC e ;; \
+        CREATE TOPIC tasks ;; CREATE TABLE t (k TEXT) ;; GRANT INSERT ON t TO ann, bob ;; \
+        ALTER TOPIC e ADD SOURCE t ON INSERT KEY (k) ;; CREATE CONSUMER GROUP 'far' ON tasks ;; \
+        CREATE CONSUMER GROUP 'g' ON e WITH (ordered_by_key = true, user_signals = true) ;; \
+        @ann INSERT INTO t VALUES ('a') ;; \
+        @bob INSERT INTO t SELECT 'a' FROM generate_series(1, 200) ;; ";
+    let family = "CONSUME FROM e GROUP 'g' LIMIT 1 ;; \
+        SPAWN e GROUP 'g' LEASE '$lease' NAME 'a' INTO tasks GROUP 'far' PAYLOAD '1' ;; \
+        ACK e GROUP 'g' LEASE '$lease' ;; ";
+    for version in [13, 14] {
+        let families = family.repeat(201);
+        let all = format!("!version {version} ;; {setup}{families}@ann CANCEL e KEY 'a'");
+        let lines = Vec::from_iter(all.split(" ;; ").map(|text| Line {
+            text: text.to_owned(),
+            delay: 0,
+            options: Vec::new(),
+            is_optional: false,
+        }));
+        let problem = Run::all(&Database::new(), &lines, &mut |_, _, _| {}).err();
+        assert_eq!(
+            problem.is_some_and(|of| of.contains("the cancel of")),
+            version == 13
+        );
+    }
+}
+
+/// Requires each fault, which is a part of its text and a statement that must not cause it.
+fn find(version: u32, theme: &str, mut faults: Vec<(&str, &str)>) {
+    let (theme, mut empty) = (Theme::read(theme), Database::new());
+    let older = Case::parse("", &format!("!version {version}"));
+    empty.run(&older).unwrap().unwrap();
     for lines in (0..400).map(|seed| theme.generate(seed)) {
         // Each is found without the statement that could be another cause.
         faults.retain(|(fault, other)| {

@@ -34,9 +34,15 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         .collect();
     let mut draft = Draft::default();
     let (mut letters, mut bytes, mut orphans, mut has_more) = (Vec::new(), 0, 0, false);
+    let mut last = Vec::new();
     for pair in marks(context, &topic, partition, &offsets)? {
         work::step(1)?;
         let (key, stored) = pair?;
+        if let (mark, [_, ..]) = keys::split_mark(&key) {
+            // The outcomes of a letter's children return with it.
+            bytes += if mark == last { stored.len() as u64 } else { 0 };
+            continue;
+        }
         let mark =
             DeadLetterMark::decode(&stored[..]).map_err(|e| corrupt(&key, &e.to_string()))?;
         if group.as_ref().is_some_and(|group| *group != mark.group) {
@@ -54,6 +60,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
             keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
         letters.push(DeadLetterId { partition, offset });
         bytes += mark.bytes;
+        last.clone_from(&key);
         draft.expect([Expectation::exists(key)]);
     }
     let count = letters.len();
@@ -107,9 +114,6 @@ fn marks<'a>(
         marks.push(key(*offset));
     }
     // A record has the steps of its message, so only one is in memory at a time.
-    let load = move |key: Vec<u8>| {
-        let stored = read.get(&key);
-        stored.map(|stored| (key, stored.unwrap_or_default()))
-    };
-    Ok(Box::new(marks.into_iter().map(load)))
+    let load = move |key: Vec<u8>| read.scan(&KeyRange::prefix(&key), Direction::Forward);
+    Ok(Box::new(marks.into_iter().flat_map(load)))
 }

@@ -2,13 +2,18 @@
 
 use storage::check::{Fields, under, violation};
 use storage::keys::children::{self as keys, FAMILY, LINK, REVIEW};
+use storage::keys::queues::{self, Beside};
 use storage::{Result, ensure};
+use types::children::Child;
+use types::history::DeadLetterPlace;
 use types::steps::Step;
 
+use super::letters;
 use super::links::{Link, Review, of_member, running};
 use super::losses::is_pending;
 use crate::check::state::State;
 use crate::groups::record;
+use crate::groups::steps::stored::outcome_bytes;
 
 pub(crate) fn record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
@@ -68,4 +73,43 @@ pub(crate) fn step(
         );
     }
     Ok(())
+}
+
+/// Each child of a dead letter has its outcome in the mark or beside it, or will get one there.
+pub(crate) fn letter(state: &State<'_>, here: DeadLetterPlace, steps: Vec<Step>) -> Result<()> {
+    let (mark, mut size, mut attached) = (letters::mark_key(here), 0, 0);
+    for mut found in steps {
+        size += outcome_bytes(&found);
+        let key = letters::outcome_key(&mark, &found.name);
+        if let Some(known) = &mut found.child
+            && let Some(latest) = record::load::<Child>(state.read, &key)?
+        {
+            ensure!(latest.job == known.job, "an outcome is of another child");
+            (size, attached) = (size + latest.text.len() as u64, attached + 1);
+            **known = latest;
+        }
+        step(state, &found, |link| link.letter == Some(here))?;
+    }
+    let outcomes = under(state.read, &queues::beside(&mark, Beside::Outcome)).count();
+    ensure!(outcomes == attached, "an outcome belongs to no step");
+    let counted = record::load(state.read, &queues::beside(&mark, Beside::Size))?;
+    ensure!(
+        counted.map_or(attached == 0, |counted: u64| counted == size),
+        "it counts {counted:?} bytes of outcomes instead of {size}"
+    );
+    Ok(())
+}
+
+/// A record beside a mark has its mark, which [`letter`] compares it with.
+pub(crate) fn beside(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    const SIZE: u8 = Beside::Size as u8;
+    const OUTCOME: u8 = Beside::Outcome as u8;
+    const PARENT: u8 = Beside::Parent as u8;
+    let (mark, rest) = queues::split_mark(key);
+    ensure!(state.has(mark)?, "the dead letter has no mark");
+    match rest {
+        [SIZE] | [OUTCOME, ..] => Ok(()),
+        [PARENT] => record::decode::<letters::Parent>(key, stored).map(drop),
+        _ => Err(violation("the key is of no known part")),
+    }
 }

@@ -4,7 +4,7 @@ use prost::Message;
 use storage::check::{Fields, under};
 use storage::keys::children as keys;
 use storage::{Batch, Direction, KeyRange, Read, Result};
-use types::children::{ChildState, JobPlace};
+use types::children::{Child, ChildState, JobPlace, Lineage};
 use types::history::DeadLetterPlace;
 use types::ids::Offset;
 use types::steps::Step;
@@ -49,10 +49,41 @@ pub struct Review {
     pub reason: String,
 }
 
-/// A child's last state, with its result or its error.
-pub type Outcome = (ChildState, String);
+/// The end of a child.
+pub struct Outcome {
+    /// Its last state.
+    pub state: ChildState,
+    /// Its result or its error.
+    pub text: String,
+    /// Its dead letter, if that can revive it.
+    pub letter: Option<DeadLetterPlace>,
+}
+
+impl Outcome {
+    /// Returns an outcome without a dead letter.
+    pub fn new(state: ChildState, text: &str) -> Outcome {
+        Outcome {
+            state,
+            text: text.to_owned(),
+            letter: None,
+        }
+    }
+}
 
 impl Link {
+    /// Returns the link of a child whose parent is no dead letter.
+    pub fn new(child: JobPlace, lineage: &Lineage, author: String) -> Link {
+        Link {
+            child,
+            parent: lineage.parent.clone(),
+            name: lineage.name.clone(),
+            root: lineage.root.clone(),
+            author,
+            letter: None,
+            chain: lineage.chain,
+        }
+    }
+
     /// Returns the link of a child, unless it has an outcome.
     pub fn load(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Option<Link>> {
         record::load(read, &keys::link(place, offset))
@@ -100,6 +131,12 @@ pub fn running(step: &Step) -> Option<&JobPlace> {
     (child.job.as_ref()).filter(|_| child.state() == ChildState::Running)
 }
 
+/// Returns the child of a step if it has failed.
+pub fn failed(step: &Step) -> Option<&Child> {
+    let child = step.child.as_deref();
+    child.filter(|child| child.state() == ChildState::Failed)
+}
+
 /// Returns a member of the last family of a chain whose root is below an offset.
 pub fn last_family(
     read: &dyn Read,
@@ -129,17 +166,6 @@ pub fn family_of(read: &dyn Read, link: &Link) -> Result<Vec<Link>> {
 /// Returns the link of the child that the end of a member's key names.
 pub fn of_member(read: &dyn Read, child: &[u8]) -> Result<Link> {
     record::required(read, &[&keys::prefix(keys::LINK)[..], child].concat())
-}
-
-/// Tells the unfinished children of these steps that a dead letter has taken the steps.
-pub fn follow_letter(batch: &mut Batch, steps: &[Step], letter: DeadLetterPlace) -> Result<()> {
-    for child in steps.iter().filter_map(running) {
-        let key = keys::link(child.place(), child.offset);
-        let mut link: Link = record::required(batch, &key)?;
-        link.letter = Some(letter);
-        record::store(batch, key, &link);
-    }
-    Ok(())
 }
 
 /// Starts a review in each partition that has unfinished children. Every removal of messages from

@@ -8,7 +8,7 @@ use types::children::{ChildState, JobPlace};
 use types::command::TendGroup;
 use types::ids::Offset;
 
-use super::links::{Link, Review};
+use super::links::{Link, Outcome, Review};
 use super::outcomes;
 use crate::ApplyContext;
 use crate::groups::queue::lists::Records;
@@ -45,14 +45,14 @@ pub fn review_next(batch: &mut Batch, at: ApplyContext, place: Place<'_>) -> Res
     for (seen, pair) in batch.scan(&rest, Direction::Forward).enumerate() {
         let (key, stored) = pair?;
         let link: Link = record::decode(&key, &stored)?;
-        // An outcome rewrites all steps of a dead letter, so one command changes only one letter.
+        // An outcome may read or rewrite all steps of a dead letter, so a command has only one.
         if seen == REVIEW_MAX || letter.zip(link.letter).is_some_and(|(a, b)| a != b) {
             next = Some(link.child.offset);
             break;
         }
         if !is_pending(batch, &link.child)? {
             letter = letter.or(link.letter);
-            lost.push((link, (ChildState::Lost, review.reason.clone())));
+            lost.push((link, Outcome::new(ChildState::Lost, &review.reason)));
         }
     }
     match next {
@@ -76,7 +76,7 @@ pub fn purge(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> Res
     if key.starts_with(&keys::prefix(LINK))
         && let Some(link) = record::load::<Link>(batch, key)?.filter(|of| of.author == user)
     {
-        let outcome = (ChildState::Lost, "its user was purged".to_owned());
+        let outcome = Outcome::new(ChildState::Lost, "its user was purged");
         outcomes::store(batch, at, vec![(link, outcome)])?;
     }
     Ok(())

@@ -6,7 +6,9 @@
 
 pub mod check;
 pub mod joins;
+pub mod letters;
 pub mod links;
 pub mod losses;
 pub mod outcomes;
+pub mod revival;
 pub mod spawn;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use storage::{Batch, Read, Result, keys};
-use types::children::{ChildState, JobPlace};
+use types::Feature;
+use types::children::{Child, ChildState, JobPlace};
 use types::ids::Offset;
 use types::queue::DeadLetterMark;
-use types::steps::Step;
 
-use super::links::{Link, Outcome, review, running};
+use super::letters;
+use super::links::{Link, Outcome, failed, review, running};
 use crate::ApplyContext;
 use crate::groups::queue::index::Index;
 use crate::groups::queue::options::options;
@@ -18,9 +19,9 @@ use crate::limits::{OUTCOME_ERROR_MAX_BYTES, OUTCOMES_MAX_BYTES};
 
 impl Index<'_> {
     /// Notes the outcome of an item that is about to be removed, if it is a child without one.
-    pub fn end_child(&mut self, offset: Offset, state: ChildState, text: &str) -> Result<()> {
+    pub fn end_child(&mut self, offset: Offset, outcome: Outcome) -> Result<()> {
         if std::mem::take(&mut self.item(offset)?.is_child) {
-            self.ended.push((offset, (state, text.to_owned())));
+            self.ended.push((offset, outcome));
         }
         Ok(())
     }
@@ -32,9 +33,9 @@ impl Index<'_> {
         for (offset, outcome) in std::mem::take(&mut self.ended) {
             match Link::load(self.batch, self.place, offset)? {
                 // Retention ends many children at once. A review limits the work on dead letters.
-                Some(link) if link.letter.is_some() && outcome.0 == ChildState::Lost => {
+                Some(link) if link.letter.is_some() && outcome.state == ChildState::Lost => {
                     let cursor = keys::topics::cursor(self.place.0, self.place.1, self.place.2);
-                    review(self.batch, &cursor, &outcome.1)?;
+                    review(self.batch, &cursor, &outcome.text)?;
                 }
                 link => ended.extend(link.map(|link| (link, outcome))),
             }
@@ -48,14 +49,23 @@ pub fn store(batch: &mut Batch, at: ApplyContext, ended: Vec<(Link, Outcome)>) -
     let mut by_parent: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (link, outcome) in ended {
         link.remove(batch)?;
-        let mark =
-            (link.letter).map(|of| keys::queues::dead_letter(of.topic_id, of.partition, of.offset));
+        if let Some(own) = outcome.letter {
+            letters::keep_parent(batch, own, link.letter);
+        }
+        let mark = link.letter.map(letters::mark_key);
         let siblings = by_parent.entry((link.parent.clone(), mark)).or_default();
         siblings.push((link, outcome));
     }
     for ((parent, mark), siblings) in by_parent {
-        if let Some(mark) = mark {
-            tell_letter(batch, at, mark, &siblings)?;
+        match mark {
+            Some(mark) if Feature::RevivedChildren.is_in(at.apply_version) => {
+                for (link, outcome) in &siblings {
+                    let concluded = |used| concluded(at, &link.child, outcome, used);
+                    letters::store(batch, &mark, &link.name, concluded)?;
+                }
+            }
+            Some(mark) => rewrite_letter(batch, at, mark, &siblings)?,
+            None => {}
         }
         tell_job(batch, at, &parent, &siblings)?;
     }
@@ -76,11 +86,23 @@ fn tell_job(
     for (link, outcome) in ended {
         // After a reset, the parent may have spawned another child under the same name.
         let step = stored.step(batch, &link.name)?;
-        let Some(mut step) = step.filter(|step| running(step) == Some(&link.child)) else {
+        let (Some(mut step), used) = (step, stored.head.outcome_bytes) else {
             continue;
         };
+        let child = match failed(&step) {
+            // Its parent has kept the first failure, but this letter may still revive it.
+            Some(child) if child.job.as_ref() == Some(&link.child) && outcome.letter.is_some() => {
+                Child {
+                    letter: outcome.letter,
+                    ..child.clone()
+                }
+            }
+            _ if running(&step) == Some(&link.child) => concluded(at, &link.child, outcome, used),
+            _ => continue,
+        };
+        let is_done = child.state() == ChildState::Done;
         stored.remove(&step);
-        let is_done = conclude(at, &mut step, outcome, stored.head.outcome_bytes);
+        step.child = Some(Box::new(child));
         stored.add(&step);
         for join in &mut stored.head.joins {
             if let Some(found) = join.running.iter().position(|of| *of == step.number) {
@@ -98,7 +120,8 @@ fn tell_job(
     Ok(())
 }
 
-fn tell_letter(
+/// Stores outcomes in the mark of a dead letter, as entries before version 14 of apply do.
+fn rewrite_letter(
     batch: &mut Batch,
     at: ApplyContext,
     key: Vec<u8>,
@@ -110,8 +133,8 @@ fn tell_letter(
     let outcomes: BTreeMap<_, _> = ended.iter().map(|(link, of)| (&link.child, of)).collect();
     let mut used = mark.steps.iter().map(outcome_bytes).sum();
     for step in &mut mark.steps {
-        if let Some(&outcome) = running(step).and_then(|child| outcomes.get(child)) {
-            conclude(at, step, outcome, used);
+        if let Some((child, outcome)) = running(step).and_then(|of| outcomes.get_key_value(of)) {
+            step.child = Some(Box::new(concluded(at, child, outcome, used)));
             used += outcome_bytes(step);
             mark.bytes += outcome_bytes(step);
         }
@@ -120,21 +143,32 @@ fn tell_letter(
     Ok(())
 }
 
-/// Gives a step its child's outcome, beside `used` bytes of others. Returns true if it is done.
-fn conclude(at: ApplyContext, step: &mut Step, (state, text): &Outcome, used: u64) -> bool {
-    let child = step.child.get_or_insert_default();
-    child.ended_at = at.lease_time;
-    child.set_state(*state);
-    child.text = if *state != ChildState::Done {
-        text[..text.floor_char_boundary(OUTCOME_ERROR_MAX_BYTES)].to_owned()
+/// Returns the record of a child with its outcome, beside `used` bytes of other outcomes.
+fn concluded(at: ApplyContext, job: &JobPlace, outcome: &Outcome, used: u64) -> Child {
+    let Outcome {
+        state,
+        text,
+        letter,
+    } = outcome;
+    let (state, text) = if *state != ChildState::Done {
+        (
+            *state,
+            text[..text.floor_char_boundary(OUTCOME_ERROR_MAX_BYTES)].to_owned(),
+        )
     } else if used + text.len() as u64 <= OUTCOMES_MAX_BYTES as u64 {
-        text.clone()
+        (*state, text.clone())
     } else {
-        child.set_state(ChildState::Failed);
-        format!(
+        let error = format!(
             "the child has committed, but the results of the job's children exceed the limit of \
              {OUTCOMES_MAX_BYTES} bytes; store them in rows"
-        )
+        );
+        (ChildState::Failed, error)
     };
-    child.state() == ChildState::Done
+    Child {
+        job: Some(job.clone()),
+        state: state.into(),
+        text,
+        ended_at: at.lease_time,
+        letter: *letter,
+    }
 }

@@ -9,7 +9,7 @@ use types::limits::STEP_RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::partition::partition_of;
 use types::schema::{PayloadMode, RowOp};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, ErrorReason, Feature};
 
 use super::links::Link;
 use crate::groups::failure::{CommandFailure, into_result, invalid, lease_lost};
@@ -48,7 +48,7 @@ fn run(batch: &mut Batch, at: ApplyContext, command: &Spawn) -> Result<(), Comma
     let fetched = fetched.ok_or_else(|| lease_lost("retention has removed the message"))?;
     let parent = fetched.message()?;
     let lineage = lineage(&parent, job_at(batch, held.place, held.offset)?, command)?;
-    let link = link(batch, command, &lineage, parent.author()?)?;
+    let link = link(batch, at, command, &lineage, parent.author()?)?;
     let mut child = Child::default();
     if held.is_cancelled {
         child.set_state(ChildState::Cancelled);
@@ -103,7 +103,7 @@ fn lineage(
     // The depth also counts in other groups of the topic, so that no loop of spawns is endless.
     let depth = notes.lineage.as_ref().map_or(0, |of| of.depth) + 1;
     if depth > CHILD_DEPTH_MAX {
-        return Err(too_many(&format!("{CHILD_DEPTH_MAX} levels of children")));
+        return Err(too_many(&format!("{CHILD_DEPTH_MAX} levels of children")).into());
     }
     let earlier = notes.lineage_in(&parent.group);
     let is_here = |job: &JobPlace| (job.topic_id, &job.group) == (parent.topic_id, &parent.group);
@@ -134,6 +134,7 @@ fn lineage(
 /// Chooses the place of a new child, and returns its link.
 fn link(
     read: &dyn Read,
+    at: ApplyContext,
     command: &Spawn,
     lineage: &Lineage,
     author: String,
@@ -146,19 +147,14 @@ fn link(
     let parent = format!("{}.{}", lineage.parent.partition, lineage.parent.offset);
     let partition = partition_of(&parent, &command.name, command.partitions.max(1));
     let offset = Tail::load(read, command.topic_id, partition)?.next;
-    let link = Link {
-        child: job_at(read, (command.topic_id, &command.group, partition), offset)?,
-        parent: lineage.parent.clone(),
-        name: command.name.clone(),
-        root: lineage.root.clone(),
-        author,
-        letter: None,
-        chain: lineage.chain,
-    };
+    let child = job_at(read, (command.topic_id, &command.group, partition), offset)?;
+    let link = Link::new(child, lineage, author);
     if link.family_size(read)? >= DESCENDANTS_MAX {
-        return Err(too_many(&format!(
-            "{DESCENDANTS_MAX} unfinished descendants"
-        )));
+        let error = too_many(&format!("{DESCENDANTS_MAX} unfinished descendants"));
+        return Err(match Feature::FullFamilies.is_in(at.apply_version) {
+            true => error.because(ErrorReason::UnfinishedDescendants).into(),
+            false => error.into(),
+        });
     }
     Ok(link)
 }
@@ -180,7 +176,7 @@ fn job_at(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<JobPlace,
     })
 }
 
-fn too_many(limit: &str) -> CommandFailure {
+fn too_many(limit: &str) -> Error {
     let message = format!("the child would exceed a job's limit of {limit}");
-    Error::new(ErrorCode::ValueTooLarge, message).into()
+    Error::new(ErrorCode::ValueTooLarge, message)
 }

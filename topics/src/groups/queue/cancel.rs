@@ -15,7 +15,7 @@ use super::index::{Index, LetGo};
 use super::options::options;
 use super::records::{Place, Status};
 use crate::ApplyContext;
-use crate::groups::children::links::Link;
+use crate::groups::children::links::{Link, Outcome};
 use crate::groups::children::outcomes;
 use crate::groups::lease::{HoldsLeases, Lease};
 use crate::groups::lease_id::LeaseId;
@@ -51,7 +51,7 @@ pub fn messages(
 
 /// Cancels children, and stores that outcome.
 pub fn children(batch: &mut Batch, at: ApplyContext, links: &[Link]) -> storage::Result<()> {
-    let outcome = |link: &Link| (link.clone(), (ChildState::Cancelled, String::new()));
+    let outcome = |link: &Link| (link.clone(), Outcome::new(ChildState::Cancelled, ""));
     outcomes::store(batch, at, links.iter().map(outcome).collect())?;
     for links in links.chunk_by(|a, b| a.child.place() == b.child.place()) {
         let place = links[0].child.place();

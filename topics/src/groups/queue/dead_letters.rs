@@ -9,16 +9,19 @@ use storage::check::{Fields, under};
 use storage::keys::Kind;
 use storage::{Batch, Read, keys, purges};
 use types::Feature;
+use types::children::JobPlace;
 use types::command::{DeadLetterId, Redrive};
 use types::history::DeadLetterPlace;
 use types::ids::{Offset, PartitionId, TopicId};
-use types::queue::DeadLetterMark;
+use types::queue::{DeadLetterMark, GroupOptions};
 use types::steps::Step;
 
 use super::index::Index;
 use super::records::{Item, Place};
 use super::repair::indexed_options;
 use crate::append::index_files;
+use crate::groups::children::links::Link;
+use crate::groups::children::{letters, revival};
 use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record;
 use crate::groups::steps::stored::{Stored, head_key, without_sender};
@@ -29,36 +32,45 @@ use crate::{ApplyContext, Tail};
 /// Returns dead letters to their groups, where they start with no deliveries. Skips those that were
 /// returned before, those whose group does not exist, and those whose user is being purged.
 pub fn redrive(batch: &mut Batch, at: ApplyContext, command: &Redrive) -> storage::Result<()> {
-    let mut letters = command.letters.iter();
-    letters.try_for_each(|letter| redrive_one(batch, at, command.topic_id, *letter))
+    let mut children = Vec::new();
+    for letter in &command.letters {
+        children.extend(redrive_one(batch, at, command.topic_id, *letter)?);
+    }
+    revival::revive(batch, children)
 }
 
+/// Returns the link of the letter if it is a child.
 fn redrive_one(
     batch: &mut Batch,
     at: ApplyContext,
     dead_topic: TopicId,
     DeadLetterId { partition, offset }: DeadLetterId,
-) -> storage::Result<()> {
+) -> storage::Result<Option<Link>> {
     let mark = keys::queues::dead_letter(dead_topic, partition, offset);
     let Some(DeadLetterMark {
         steps, delivery, ..
     }) = record::load(batch, &mark)?
     else {
-        return Ok(());
+        return Ok(None);
     };
     let key = keys::topics::message(dead_topic, partition, offset);
     let damaged = || record::corrupt(&mark, "the dead letter is missing");
     let stored = batch.get(&key)?.ok_or_else(damaged)?;
     let letter = message::decode(&key, &stored)?;
     if purges::is_unfinished(batch, &letter.author()?)? {
-        return Ok(());
+        return Ok(None);
     }
     let mut notes = letter.notes()?;
     let origin = notes.origin.take().ok_or_else(damaged)?;
     let Some(options) = indexed_options(batch, origin.topic_id, &origin.group)? else {
-        return Ok(());
+        return Ok(None);
     };
-    batch.delete(mark);
+    let attached = letters::remove(batch, mark)?;
+    let steps = revival::updated(steps, attached.children);
+    let link = link_of(at, &letter)?.map(|link| Link {
+        letter: attached.parent,
+        ..link
+    });
     let notes = notes.encode_to_vec();
     let copy = Message {
         wall_time: origin.wall_time,
@@ -88,6 +100,7 @@ fn redrive_one(
         index.batch.put(key, stored);
         let item = Item {
             is_redriven: true,
+            is_child: link.is_some(),
             has_steps: !steps.is_empty(),
             queued_at: index.keeps_times().then_some(at.wall_time),
             ..Item::default()
@@ -108,29 +121,60 @@ fn redrive_one(
         index.item(origin.offset)?.has_steps = true;
         index.keep_in_new_index(origin.offset);
     }
-    index.finish().map(drop)
+    index.finish()?;
+    Ok(link)
+}
+
+/// Returns a new link for a dead letter that was a child in its group, and can be one again.
+fn link_of(at: ApplyContext, letter: &Message<'_>) -> storage::Result<Option<Link>> {
+    let mut notes = letter.notes()?;
+    let can_revive = Feature::RevivedChildren.is_in(at.apply_version) && letter.key.is_empty();
+    let Some(origin) = notes.origin.take().filter(|_| can_revive) else {
+        return Ok(None);
+    };
+    let child = JobPlace {
+        topic_id: origin.topic_id,
+        topic: origin.topic,
+        group: origin.group.clone(),
+        partition: origin.partition,
+        offset: origin.offset,
+    };
+    let (lineage, author) = (notes.lineage_in(&origin.group), letter.author()?);
+    Ok(lineage.map(|lineage| Link::new(child, lineage, author)))
 }
 
 /// Gives the steps of a group's dead letters to the messages that a reset delivers again:
 /// those from each partition's offset in `targets` on. The caller must keep these steps. Such
-/// letters count as returned, because a later REDRIVE would repeat the steps after theirs.
+/// letters count as returned, because a later REDRIVE would repeat their jobs. Returns the links of
+/// those that are children, which the caller must revive.
 ///
 /// # Refusals
 /// `INVALID_INPUT` if the steps exceed [`NACK_STEPS_MAX_BYTES`].
 pub fn take_steps(
     batch: &mut Batch,
+    at: ApplyContext,
     (topic, group): (TopicId, &str),
-    dead_topic: TopicId,
+    options: &GroupOptions,
     targets: &[(PartitionId, Offset)],
-) -> Result<(), CommandFailure> {
+) -> Result<Vec<Link>, CommandFailure> {
+    let takes_all = Feature::ResetLetters.is_in(at.apply_version);
+    let marks = match options.dead_letter {
+        // The group may have had another dead-letter topic.
+        _ if takes_all => Kind::DeadLetter.prefix(),
+        Some(dead) if Feature::KeptSteps.is_in(at.apply_version) => {
+            keys::topics::topic_prefix(Kind::DeadLetter, dead.topic_id)
+        }
+        _ => return Ok(Vec::new()),
+    };
     let (mut found, mut bytes) = (Vec::new(), 0);
-    for pair in under(
-        batch,
-        &keys::topics::topic_prefix(Kind::DeadLetter, dead_topic),
-    ) {
+    for pair in under(batch, &marks) {
         let (key, stored) = pair?;
+        if !keys::queues::split_mark(&key).1.is_empty() {
+            continue;
+        }
         let mark: DeadLetterMark = record::decode(&key, &stored)?;
-        if mark.steps.is_empty() || (mark.topic_id, mark.group.as_str()) != (topic, group) {
+        let is_own = (mark.topic_id, mark.group.as_str()) == (topic, group);
+        if !is_own || (mark.steps.is_empty() && !takes_all) {
             continue;
         }
         let damaged = || record::corrupt(&key, "the dead letter is missing");
@@ -146,8 +190,13 @@ pub fn take_steps(
             .any(|(of, from)| *of == partition && *from <= offset)
             && !purges::is_unfinished(batch, &letter.author()?)?
         {
-            bytes += stored.len();
-            found.push((key.clone(), partition, offset, mark.steps));
+            bytes += if mark.steps.is_empty() {
+                0
+            } else {
+                stored.len()
+            };
+            let link = link_of(at, &letter)?;
+            found.push((key.clone(), (partition, offset), mark.steps, link));
         }
         if bytes > NACK_STEPS_MAX_BYTES {
             return Err(invalid(format!(
@@ -157,14 +206,17 @@ pub fn take_steps(
         }
     }
     // The last letter of a message has its newest steps.
-    for (mark, partition, offset, steps) in found.into_iter().rev() {
-        batch.delete(mark);
-        let place = (topic, group, partition);
-        if batch.get(&head_key(place, offset))?.is_none() {
+    let mut children = Vec::new();
+    for (mark, (partition, offset), steps, link) in found.into_iter().rev() {
+        let (attached, place) = (letters::remove(batch, mark)?, (topic, group, partition));
+        if !steps.is_empty() && batch.get(&head_key(place, offset))?.is_none() {
+            let steps = revival::updated(steps, attached.children);
             return_steps(batch, place, offset, steps)?;
         }
+        let letter = attached.parent;
+        children.extend(link.map(|link| Link { letter, ..link }));
     }
-    Ok(())
+    Ok(children)
 }
 
 fn return_steps(

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use storage::{keys, purges};
+use types::Feature;
 use types::children::ChildState;
 use types::history::{DeadLetterPlace, DeliveryOutcome};
 use types::ids::{LeaseTimeMs, Offset};
@@ -12,7 +13,8 @@ use types::steps::Step;
 use super::index::{Index, LetGo};
 use super::records::Status;
 use crate::fetch::{self, Fetched};
-use crate::groups::children::links;
+use crate::groups::children::letters;
+use crate::groups::children::links::Outcome;
 use crate::groups::record;
 use crate::groups::steps::stored;
 use crate::message::{Message, Notes, Origin};
@@ -75,26 +77,29 @@ impl Index<'_> {
             return self.remove(offset, LetGo::Lost).map(|()| 0);
         }
         let (topic, group, partition) = self.place;
-        let mut bytes = 0;
+        let (mut bytes, mut letter) = (0, None);
         if self.options.dead_letter.is_some()
             && let Some(fetched) = fetch::fetch_one(self.batch, (topic, group), partition, offset)?
             // The purge may have passed the dead-letter topic already.
             && !purges::is_unfinished(self.batch, &fetched.message()?.author()?)?
         {
-            bytes = self.send_dead_letter(&fetched)?;
+            let (place, size) = self.send_dead_letter(&fetched)?;
+            letter = Some(place).filter(|_| Feature::RevivedChildren.is_in(self.at.apply_version));
+            bytes = size;
             self.cursor.dead_lettered += 1;
         } else {
             let number = self.item(offset)?.delivery;
             self.change_delivery(number, |last| last.set_outcome(DeliveryOutcome::Dropped))?;
             self.cursor.dropped += 1;
         }
-        let error = self.item(offset)?.error.clone();
-        self.end_child(offset, ChildState::Failed, &error)?;
+        let outcome = Outcome::new(ChildState::Failed, &self.item(offset)?.error);
+        self.end_child(offset, Outcome { letter, ..outcome })?;
         self.remove(offset, LetGo::Lost)?;
         Ok(bytes)
     }
 
-    fn send_dead_letter(&mut self, fetched: &Fetched) -> storage::Result<usize> {
+    /// Returns the place of the letter, and its size with its steps.
+    fn send_dead_letter(&mut self, fetched: &Fetched) -> storage::Result<(DeadLetterPlace, usize)> {
         let (topic_id, group, partition) = self.place;
         let (message, dead) = (
             fetched.message()?,
@@ -138,7 +143,7 @@ impl Index<'_> {
             partition: to,
             offset,
         };
-        links::follow_letter(self.batch, &steps, letter)?;
+        letters::follow(self.batch, self.at, &steps, letter)?;
         let mark = DeadLetterMark {
             topic_id,
             group: group.to_owned(),
@@ -152,6 +157,6 @@ impl Index<'_> {
             last.set_outcome(DeliveryOutcome::DeadLetter);
             last.dead_letter = Some(letter);
         })?;
-        Ok(bytes)
+        Ok((letter, bytes))
     }
 }

@@ -409,8 +409,10 @@ impl<'b> Index<'b> {
     /// that has no other outcome is done without a result, or else was lost to retention.
     pub fn remove(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
         match reason {
-            LetGo::Done => self.end_child(offset, ChildState::Done, "")?,
-            LetGo::Returned | LetGo::Lost => self.end_child(offset, ChildState::Lost, RETAINED)?,
+            LetGo::Done => self.end_child(offset, Outcome::new(ChildState::Done, ""))?,
+            LetGo::Returned | LetGo::Lost => {
+                self.end_child(offset, Outcome::new(ChildState::Lost, RETAINED))?;
+            }
         }
         self.detach(offset)?;
         self.let_go(offset, reason)?;

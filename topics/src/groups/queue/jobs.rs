@@ -9,7 +9,7 @@ use types::history::{Delivery, DeliveryOutcome};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::{Error, ErrorCode};
 
-use super::notify::{count, item_at, search};
+use super::notify::{item_at, search, still_indexing};
 use super::records::Status;
 use crate::fetch::{self, Fetched};
 use crate::groups::failure::{CommandFailure, into_result};
@@ -39,7 +39,7 @@ impl Job {
 /// Returns the jobs that this cancel would reach, and those of its user and key that have failed.
 ///
 /// # Refusals
-/// `VALUE_TOO_LARGE` if a limit has ended the search. `OVERLOADED` just after a reset.
+/// `VALUE_TOO_LARGE` if a limit has ended the search. `OVERLOADED` while a group indexes messages.
 pub fn jobs(read: &dyn Read, cancel: &Notify) -> Result<types::Result<Vec<Job>>> {
     into_result(list(read, cancel))
 }
@@ -52,7 +52,9 @@ fn list(read: &dyn Read, cancel: &Notify) -> std::result::Result<Vec<Job>, Comma
                        group has caught up";
         return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
     }
-    count(&groups)?;
+    if let Some(search) = groups.iter().find(|search| search.is_indexing) {
+        return Err(still_indexing(&search.group).into());
+    }
     for search in groups {
         let mut states = failed(read, cancel, &search.group)?;
         for found in search.found {

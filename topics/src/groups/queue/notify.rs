@@ -26,7 +26,7 @@ use crate::groups::steps::stored::{Head, Stored, head_key};
 use crate::limits::{
     NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX, NOTIFY_READ_MAX_BYTES,
 };
-use crate::{ApplyContext, fetch};
+use crate::{ApplyContext, Tail, fetch};
 
 /// A message that is cancelled and still leased.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,9 +67,10 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
 ///
 /// # Refusals
 /// `VALUE_TOO_LARGE` if a limit has ended the search before it found any. `OVERLOADED` if it may
-/// have missed a job that a reset has kept.
+/// have missed a job for another reason.
 pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
-    Ok(count(&search(read, command, false)?))
+    let groups = search(read, command, false)?;
+    Ok(check_complete(&groups, command).and_then(|()| count(&groups)))
 }
 
 /// Returns true if all messages that a cancel would reach are cancelled already.
@@ -108,6 +109,9 @@ fn run(
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
     let groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
+    if Feature::CompleteSearches.is_in(at.apply_version) {
+        check_complete(&groups, command)?;
+    }
     let count = count(&groups)?;
     match &command.signal {
         Some(signal) => send(batch, at, (command, signal), &groups)?,
@@ -131,6 +135,10 @@ pub(super) struct Search {
     pub is_cut_off: bool,
     /// True if the index has not reached some jobs that a reset has kept.
     is_behind: bool,
+    /// True if the index has not reached some messages of a partition with the key.
+    pub is_indexing: bool,
+    /// True if the families of others may hide some that a cancel should reach.
+    misses_families: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -142,7 +150,28 @@ pub(super) struct Found {
     waits: bool,
 }
 
-pub(super) fn count(groups: &[Search]) -> types::Result<u64> {
+/// Returns the error for a search in a group that is indexing its messages.
+pub(super) fn still_indexing(group: &str) -> Error {
+    let message = format!("group \"{group}\" has not indexed all its messages yet; try again");
+    Error::new(ErrorCode::Overloaded, message)
+}
+
+/// Returns `OVERLOADED` if the command may have missed a job. A signal needs only one in a group.
+fn check_complete(groups: &[Search], command: &Notify) -> types::Result<()> {
+    for search in groups {
+        if search.is_indexing && (command.signal.is_none() || search.found.is_empty()) {
+            return Err(still_indexing(&search.group));
+        }
+        if search.misses_families {
+            let message = "too many jobs of others have children under this key to find those that \
+                           the caller reaches; try again when they have finished";
+            return Err(Error::new(ErrorCode::Overloaded, message));
+        }
+    }
+    Ok(())
+}
+
+fn count(groups: &[Search]) -> types::Result<u64> {
     let count: u64 = groups.iter().map(Search::count).sum();
     if count == 0 && groups.iter().any(|group| group.is_cut_off) {
         let message = "too many messages of others wait under this key to search for one that the \
@@ -184,6 +213,8 @@ pub(super) fn search(
             bytes: 0,
             is_cut_off: false,
             is_behind: false,
+            is_indexing: false,
+            misses_families: false,
         };
         // The messages that a user has only written are in the chain without an owner.
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
@@ -222,10 +253,13 @@ impl Search {
     ) -> storage::Result<()> {
         let place = (command.topic_id, self.group.as_str(), partition);
         let (mut end, mut members, mut passed) = (Offset::MAX, 0, 0);
-        while members + passed < NOTIFY_READ_MAX as u64
-            && (passed < NOTIFY_PASSED_MAX as u64 || !command.needs_user_signals)
-            && let Some(link) = links::last_family(read, place, chain, end)?
-        {
+        while let Some(link) = links::last_family(read, place, chain, end)? {
+            let is_far = passed >= NOTIFY_PASSED_MAX as u64 && command.needs_user_signals;
+            if is_far || members + passed >= NOTIFY_READ_MAX as u64 {
+                // If its own families have used up the limit, the next cancel gets further.
+                self.misses_families |= is_far || members == 0;
+                break;
+            }
             end = link.root.offset;
             if command.user.as_ref().is_none_or(|of| *of == link.author) {
                 members += link.family_size(read)?;
@@ -257,6 +291,7 @@ impl Search {
         let key = keys::topics::cursor(topic, &self.group, partition);
         let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
         self.is_behind |= cursor.next < cursor.kept_end;
+        self.is_indexing |= cursor.next < Tail::load(read, topic, partition)?.next;
         let chains = part_prefix(topic, &self.group, partition, Part::Chain);
         let chain: Option<List> = record::load(read, &numbered(&chains, number))?;
         let (mut next, is_signal) = (chain.and_then(|of| of.first), command.signal.is_some());

@@ -14,6 +14,7 @@ use super::due;
 use super::index::{Index, LetGo};
 use super::records::{Place, Status};
 use crate::ApplyContext;
+use crate::groups::children::links::Outcome;
 use crate::groups::failure::{CommandFailure, invalid, lease_lost};
 use crate::groups::lease::{Lease, Selection, held_by};
 use crate::groups::lease_id::LeaseId;
@@ -35,7 +36,8 @@ pub fn ack(
         return Err(invalid("a RESULT is for one message; name it with OFFSETS"));
     }
     for offset in held {
-        index.end_child(offset, ChildState::Done, result.unwrap_or_default())?;
+        let outcome = Outcome::new(ChildState::Done, result.unwrap_or_default());
+        index.end_child(offset, outcome)?;
         index.end_attempt(offset, Done, "")?;
         index.remove(offset, LetGo::Done)?;
     }

@@ -279,6 +279,7 @@ impl Run {
             limit,
             lease_ms,
             max_bytes: 0,
+            hash: 0,
         };
         let result = self.apply(|batch, at| groups::claim(batch, at, &command));
         if let Err(code) = self.model.ensure(partition, start.into()) {

@@ -76,6 +76,9 @@ pub struct Claim {
     /// limit. Versions of apply before 12 ignore it.
     #[prost(uint64, tag = "9")]
     pub max_bytes: u64,
+    /// The hash of the caller and the request's id, or 0. Versions of apply before 14 ignore it.
+    #[prost(fixed64, tag = "10")]
+    pub hash: u64,
 }
 
 /// Acknowledges messages of a group, either cumulatively or by lease.

@@ -13,7 +13,7 @@ fn deliveries(messages: &[Value]) -> Vec<&Value> {
 }
 
 #[tokio::test]
-async fn the_messages_of_a_poll_at_a_hung_follower_return_without_an_attempt() {
+async fn the_messages_that_a_hung_follower_or_a_dead_leader_loses_cost_no_attempt() {
     let (mut cluster, root) = chat(3, GROUP).await;
     let (leader, urls) = (cluster.leader().await, cluster.urls());
     let (hung, healthy) = ((leader + 1) % 3, &urls[(leader + 2) % 3]);
@@ -37,6 +37,20 @@ async fn the_messages_of_a_poll_at_a_hung_follower_return_without_an_attempt() {
     let (_, reply) = tokio::join!(poll(&urls[hung], "first", &[]), recover);
     assert_eq!(ids(&reply), [1]);
     assert_eq!(deliveries(reply.messages()), [1]);
+
+    let insert = |rows| format!("INSERT INTO app.messages (id) VALUES {rows}");
+    root.ok(&insert("(2), (3)")).await;
+    assert_eq!(ids(&poll(healthy, "third", &[]).await), [2, 3]);
+    root.ok(&insert("(4)")).await;
+    assert_eq!(ids(&poll(healthy, "fourth", &[]).await), [4]);
+    let leader = cluster.leader().await;
+    cluster.nodes_mut()[leader].kill9();
+    let next = &urls[cluster.leader().await];
+    // A node repeats a claim under the same id, and a client abandons it.
+    let repeated = poll(next, "third", &[]).await;
+    assert_eq!(ids(&repeated), [2, 3]);
+    assert_eq!(deliveries(repeated.messages()), [1, 1]);
+    assert_eq!(ids(&poll(next, "fifth", &["fourth"]).await), [4]);
 }
 
 #[tokio::test]

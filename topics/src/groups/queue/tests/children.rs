@@ -3,19 +3,20 @@
 use proptest::prelude::*;
 use storage::check::under;
 use storage::keys::Kind;
-use types::ErrorCode;
-use types::command::{Ack, Position, Spawn, Wait};
+use types::command::{Ack, Notify, Position, Spawn, Wait};
 use types::limits::STEP_RESULT_MAX_BYTES;
 use types::outcome::{CommandResult, Grant};
 use types::queue::GroupOptions;
+use types::{ErrorCode, ErrorReason};
 
 use super::Queue;
 use super::examples::of;
 use super::signals::{cancel, run_any};
 use super::steps::{first, reject, with_dead_letters};
 use crate::groups;
+use crate::groups::children::links::Link;
 use crate::groups::tests::{GROUP, TOPIC};
-use crate::limits::{CHILD_DEPTH_MAX, REVIEW_MAX, TEND_MAX};
+use crate::limits::{CHILD_DEPTH_MAX, DESCENDANTS_MAX, NOTIFY_PASSED_MAX, REVIEW_MAX, TEND_MAX};
 
 /// Returns a group, and the lease of a job that has spawned these children.
 fn family(names: &[&str]) -> (Queue, Grant) {
@@ -79,6 +80,33 @@ impl Queue {
         .unwrap();
     }
 
+    fn cancel_in_version_13(&mut self, command: Notify) -> u64 {
+        let (partitions, version) = (self.partitions, self.world.apply_version);
+        self.world.apply_version = 13;
+        let result = self.checked(|batch, at| {
+            groups::notify(
+                batch,
+                at,
+                &Notify {
+                    partitions,
+                    ..command
+                },
+            )
+        });
+        self.world.apply_version = version;
+        match result {
+            Ok(CommandResult::Reached(count)) => count,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn die_and_redrive(&mut self, parent: &Grant, letters: &[u64]) {
+        self.nack(reject(parent)).unwrap();
+        for letter in letters {
+            self.redrive_letter(*letter);
+        }
+    }
+
     fn has_children(&self) -> bool {
         self.world.assert_sound(self.partitions);
         under(&*self.world.snapshot(), &Kind::Child.prefix()).count() > 0
@@ -119,16 +147,128 @@ fn an_outcome_counts_only_if_it_precedes_the_deadline() {
 }
 
 #[test]
-fn a_dead_letter_gets_the_first_outcome_of_each_child() {
+fn a_dead_letter_gets_the_last_outcome_of_each_child_since_version_14() {
+    for (versions, expected) in [
+        ([13, 13], "done failed"),
+        ([13, 14], "done done"),
+        ([14, 14], "done done"),
+    ] {
+        let (mut queue, parent) = family(&["a", "b"]);
+        queue.world.apply_version = versions[0];
+        queue.nack(reject(&parent)).unwrap();
+        queue.world.apply_version = versions[1];
+        let mark = || storage::keys::queues::dead_letter(super::DEAD.topic_id, 0, 0);
+        let before = queue.world.snapshot().get(&mark()).unwrap();
+        queue.finish_next("1");
+        queue.reject_next();
+        queue.redrive_letter(1);
+        queue.finish_next("2");
+        let is_rewritten = queue.world.snapshot().get(&mark()).unwrap() != before;
+        assert_eq!(is_rewritten, versions[1] == 13);
+        queue.redrive_letter(0);
+        assert_eq!(queue.resume(&["a", "b"]), expected);
+        assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 0);
+    }
+}
+
+#[test]
+fn a_redriven_child_revives_its_parent_unless_that_has_gone_on() {
+    type Sequel = fn(&mut Queue, &Grant);
+    // The child is letter 0. Each case continues with the lease of the parent that has joined it.
+    let cases: [(Sequel, &str); 7] = [
+        (
+            |queue, parent| queue.die_and_redrive(parent, &[0, 1]),
+            "waiting",
+        ),
+        (
+            |queue, parent| queue.die_and_redrive(parent, &[1, 0]),
+            "waiting",
+        ),
+        (
+            |queue, parent| queue.die_and_redrive(parent, &[1]),
+            "failed",
+        ),
+        (
+            |queue, parent| {
+                queue.store(first(parent), "instead", "1").unwrap();
+                queue.die_and_redrive(parent, &[0, 1]);
+            },
+            "failed",
+        ),
+        (
+            |queue, parent| {
+                queue.redrive_letter(0);
+                queue.release_all(parent);
+            },
+            "failed",
+        ),
+        (
+            |queue, parent| {
+                queue.redrive_letter(0);
+                queue.nack(reject(parent)).unwrap();
+                queue.finish_next("1");
+                queue.redrive_letter(1);
+            },
+            "done",
+        ),
+        (
+            |queue, parent| {
+                queue.nack(reject(parent)).unwrap();
+                queue.reset(Position::Earliest(true));
+            },
+            "waiting",
+        ),
+    ];
+    for (at, (case, expected)) in cases.into_iter().enumerate() {
+        let (mut queue, parent) = family(&["a"]);
+        queue.reject_next();
+        assert_eq!(queue.join(&parent, &["a"]).unwrap(), "failed");
+        case(&mut queue, &parent);
+        // The join begins again, with a new deadline.
+        queue.now += 60;
+        let mut grants = Vec::from_iter(std::iter::from_fn(|| queue.claim(1)));
+        grants.sort_by_key(|grant| grant.ranges[0].start);
+        assert_eq!(queue.join(&grants[0], &["a"]).unwrap(), expected, "{at}");
+        if expected == "waiting" {
+            queue.ack(of(&grants[1])).unwrap();
+            assert_eq!(queue.resume(&["a"]), "done", "{at}");
+        }
+    }
+}
+
+#[test]
+fn a_purge_removes_the_outcomes_beside_a_dead_letter() {
     let (mut queue, parent) = family(&["a", "b"]);
     queue.nack(reject(&parent)).unwrap();
     queue.finish_next("1");
-    let child = queue.claim(1).unwrap();
-    queue.nack(reject(&child)).unwrap();
-    queue.redrive_letter(1);
-    queue.finish_next("2");
-    queue.redrive_letter(0);
-    assert_eq!(queue.resume(&["a", "b"]), "done failed");
+    queue.reject_next();
+    assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 6);
+    queue.purge_kind("ann", Kind::DeadLetter);
+    queue.purge_kind("ann", Kind::Message);
+    assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 0);
+}
+
+#[test]
+fn a_cancel_that_may_miss_a_family_behind_those_of_others_is_refused() {
+    let mut queue = Queue::new(1, &with_dead_letters());
+    for writer in std::iter::once("ann").chain(["bob"; NOTIFY_PASSED_MAX]) {
+        queue.write("", writer, b"x");
+        let parent = queue.claim(1).unwrap();
+        queue.spawn(&parent, "a").unwrap();
+        queue.claim(1).unwrap();
+        queue.ack(of(&parent)).unwrap();
+    }
+    let own = || Notify {
+        needs_user_signals: true,
+        ..cancel()
+    };
+    let options = GroupOptions {
+        user_signals: true,
+        ..with_dead_letters()
+    };
+    queue.arrange(&options);
+    assert_eq!(queue.notify(own()).unwrap_err().code, ErrorCode::Overloaded);
+    assert_eq!(queue.cancel_in_version_13(own()), 0);
 }
 
 #[test]
@@ -141,7 +281,9 @@ fn a_cancel_reaches_descendants_below_finished_children_and_beyond_the_index() {
     queue.spawn(&child, "b").unwrap();
     queue.ack(of(&child)).unwrap();
     queue.arrange(&with_dead_letters());
-    assert_eq!(queue.notify(cancel()), Ok(1));
+    let refusal = queue.notify(cancel()).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::Overloaded);
+    assert_eq!(queue.cancel_in_version_13(cancel()), 1);
     assert!(!queue.has_children());
     queue.tend();
     assert_eq!(super::granted(queue.claim(9).as_ref()), [(2, 1)]);
@@ -237,6 +379,20 @@ fn depth_and_results_have_limits() {
         queue.spawn(&job, "next").unwrap_err().code,
         ErrorCode::ValueTooLarge
     );
+}
+
+#[test]
+fn a_full_family_has_a_reason_of_its_own() {
+    let (mut queue, parent) = family(&["a"]);
+    let link = Link::load(&*queue.world.snapshot(), (TOPIC, GROUP, 0), 1).unwrap();
+    let [_, size, _] = link.unwrap().keys();
+    queue.run(|batch, _| {
+        groups::record::store(batch, size, &DESCENDANTS_MAX);
+        Ok(())
+    });
+    let refusal = queue.spawn(&parent, "b").unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::ValueTooLarge);
+    assert_eq!(refusal.reason, Some(ErrorReason::UnfinishedDescendants));
 }
 
 proptest! {

@@ -47,7 +47,7 @@ impl Queue {
         assert_eq!(find(self), []);
     }
 
-    fn reject_next(&mut self) {
+    pub fn reject_next(&mut self) {
         let grant = self.claim(1).unwrap();
         let rejected = Nack {
             rejects: true,

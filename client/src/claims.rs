@@ -83,7 +83,7 @@ impl Claims {
             with_token: true,
             waits,
         };
-        let polled = client.inner.send_with(call, &attach).await;
+        let polled = client.inner.for_polls().send_with(call, &attach).await;
         let (claim, listed) = &mut *lock(&sent);
         claim.is_settled = !polled.as_ref().is_err_and(Error::maybe_applied);
         if polled.is_ok() {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::topics::{
-    AckRequest, ConsumeRequest, ConsumeResponse, Message, NackRequest, Op, StartPosition,
-};
+use api::topics::{AckRequest, ConsumeRequest, Message, NackRequest, Op, StartPosition};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
 
 use crate::claims::Claims;
 use crate::{Answer, Client, Error, RequestOptions, UnknownCause};
@@ -73,6 +72,13 @@ pub struct Batch {
     pub records: Vec<Record>,
 }
 
+/// The response to a poll. It requires `messages`, so that a proxy's JSON is not an empty batch.
+#[derive(Deserialize)]
+struct Polled {
+    messages: Vec<Message>,
+    lease_id: Option<String>,
+}
+
 /// A member of a consumer group.
 #[derive(Clone, Debug)]
 pub struct Consumer {
@@ -102,6 +108,9 @@ impl Consumer {
 
     /// Waits for messages once. Returns `None` if none arrived in time. The messages of a lost
     /// response return to the group with the next request, without counting as an attempt.
+    ///
+    /// Once a node has answered the client, a response that is not Duet's, such as a proxy's 404,
+    /// counts as lost. If no node is left to try, the error is [`Error::Unknown`].
     pub async fn next_batch(&self) -> Result<Option<Batch>, Error> {
         let options = &self.options;
         let request = ConsumeRequest {
@@ -120,7 +129,7 @@ impl Consumer {
             Duration::from_secs(options.timeout_seconds),
         );
         let polled = self.claims.poll(&self.client, &request, &read, waits);
-        let answer: Answer<ConsumeResponse> = polled.await?;
+        let answer: Answer<Polled> = polled.await?;
         let Some(first) = answer.messages.first() else {
             return Ok(None);
         };

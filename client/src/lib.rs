@@ -54,8 +54,8 @@ pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
 pub use worker::{
     Child, ChildFailed, ChildOutcome, ChildState, Failure, Job, JobState, JobStatus, JobWrite,
-    Parent, Signal, TokenWriter, WaitError, WakeHandler, WakeOptions, WakeResponse, Worker,
-    WorkerOptions,
+    Parent, RaceMember, RaceWinner, Signal, TokenWriter, WaitError, WakeHandler, WakeOptions,
+    WakeResponse, Worker, WorkerOptions,
 };
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 mod commits;
 mod nodes;
 mod open;
+mod refusal;
 mod tries;
 mod upload;
 
@@ -19,6 +20,7 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::commits::{Commits, KeyedCommit};
 use self::nodes::{Node, Nodes, REQUEST_SILENCE};
 pub(crate) use self::open::{OpenResponse, receive};
+use self::refusal::Refusal;
 use self::tries::{AttemptError, Deadline, Retries, Tries};
 use crate::options::{Answer, RequestOptions, Safety};
 use crate::{Error, UnknownCause, trace};
@@ -76,6 +78,8 @@ pub(crate) struct Sender {
     tokens: Arc<Mutex<Tokens>>,
     settings: Settings,
     retries: Retries,
+    /// See [`Sender::for_polls`].
+    is_polling: bool,
 }
 
 /// Adds the body to each attempt of a request. The flag is true if the attempt before it may have
@@ -106,7 +110,7 @@ enum Attempt<T> {
     /// The token has expired. The request had no effect.
     TokenExpired(ReceivedError),
     /// The server refused the request for good. It had no effect.
-    Refused(ReceivedError),
+    Refused(Refusal),
 }
 
 /// The node and the result of an attempt, which has none if the node hangs. The box keeps the
@@ -122,6 +126,32 @@ impl<T> Attempt<T> {
                 error.status == ErrorCode::DeadlineExceeded.http_status()
             }
             _ => false,
+        }
+    }
+
+    /// Returns true if a node has sent the response.
+    fn is_from_node(&self) -> bool {
+        match self {
+            Attempt::Answered(_) | Attempt::TokenExpired(_) => true,
+            Attempt::Refused(refusal) => !refusal.is_foreign,
+            Attempt::NotHappened(failure) | Attempt::MaybeHappened(failure) => {
+                matches!(failure, AttemptError::Server(error) if !error.code.is_empty())
+            }
+        }
+    }
+
+    /// Treats an error that no node has sent like a lost response, which a proxy may have replaced.
+    fn foreign_as_lost(self, node: &Node) -> Attempt<T> {
+        let is_foreign = !self.is_from_node();
+        match self {
+            Attempt::Refused(Refusal { error, .. })
+            | Attempt::MaybeHappened(AttemptError::Server(error))
+                if is_foreign =>
+            {
+                let (url, reason) = (node.url().to_owned(), error.to_string());
+                Attempt::MaybeHappened(AttemptError::Unreadable { url, reason })
+            }
+            attempt => attempt,
         }
     }
 }
@@ -144,6 +174,7 @@ impl Sender {
             tokens: Arc::new(Mutex::new(tokens)),
             settings,
             retries: Retries::BySender,
+            is_polling: false,
         }
     }
 
@@ -178,10 +209,19 @@ impl Sender {
         }
     }
 
+    /// Returns a sender for polls and their logins. Once a node has answered, the URLs are known to
+    /// be right, so it treats any response that is not a node's as an outage.
+    pub fn for_polls(&self) -> Sender {
+        Sender {
+            is_polling: true,
+            ..self.clone()
+        }
+    }
+
     /// Sends the request and retries it until the outcome is known. It repeats a request that may
     /// have taken effect only if that is harmless.
     pub async fn send<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<Answer<T>, Error> {
-        self.send_after(None, call, &|request, _| Ok(request)).await
+        self.send_with(call, &|request, _| Ok(request)).await
     }
 
     /// Same as [`Sender::send`], for a body that is created for each attempt.
@@ -190,15 +230,17 @@ impl Sender {
         call: Call<'_>,
         attach: Attach<'_>,
     ) -> Result<Answer<T>, Error> {
-        self.send_after(None, call, attach).await
+        self.send_after(None, call, attach, &mut None).await
     }
 
-    /// Same as [`Sender::send_with`], but continues after a `first` attempt on another route.
+    /// Same as [`Sender::send_with`], but continues after a `first` attempt on another route. If
+    /// the server refuses the request, `reason` gets the case of the error's code.
     async fn send_after<T: DeserializeOwned>(
         &self,
         mut first: Option<Attempted<T>>,
         call: Call<'_>,
         attach: Attach<'_>,
+        reason: &mut Option<String>,
     ) -> Result<Answer<T>, Error> {
         let timeout = call.options.timeout;
         let timeout = timeout.unwrap_or(self.settings.request_timeout) + call.waits;
@@ -237,14 +279,23 @@ impl Sender {
             {
                 deadline = Deadline::after(timeout, &self.nodes);
             }
+            let attempted = match self.is_polling && self.nodes.has_answered() {
+                true => attempted.map(|attempt| attempt.foreign_as_lost(&node)),
+                false => attempted,
+            };
             let goes_on = match attempted {
                 Some(Attempt::Answered(answer)) => return Ok(answer),
                 // The server checks credentials before it looks up an idempotency key, so a refusal
                 // says nothing about earlier attempts.
-                Some(Attempt::Refused(error)) if unsure && matches!(error.status, 401 | 403) => {
+                Some(Attempt::Refused(Refusal { error, .. }))
+                    if unsure && matches!(error.status, 401 | 403) =>
+                {
                     return Err(AttemptError::Server(error).into_unknown());
                 }
-                Some(Attempt::Refused(error)) => return Err(Error::Refused(Box::new(error))),
+                Some(Attempt::Refused(refusal)) => {
+                    *reason = refusal.reason;
+                    return Err(Error::Refused(Box::new(refusal.error)));
+                }
                 Some(Attempt::TokenExpired(error)) => {
                     let renewed = match std::mem::replace(&mut token_renewed, true) {
                         true => Err(Error::Refused(Box::new(error))),
@@ -413,7 +464,7 @@ impl Sender {
         };
         let answer: Answer<LoginResponse> = match attempted {
             Attempt::Answered(answer) => answer,
-            Attempt::Refused(error) | Attempt::TokenExpired(error) => {
+            Attempt::Refused(Refusal { error, .. }) | Attempt::TokenExpired(error) => {
                 return Err(Error::Refused(Box::new(error)));
             }
             Attempt::NotHappened(failure) | Attempt::MaybeHappened(failure) => {
@@ -543,7 +594,11 @@ async fn read<T: DeserializeOwned>(from: &Node, mut response: reqwest::Response)
         node,
         url,
     };
-    decode(status, answer)
+    let attempt = decode::<T>(status, answer);
+    if attempt.is_from_node() {
+        from.note_answer();
+    }
+    attempt
 }
 
 fn decode<T: DeserializeOwned>(status: StatusCode, answer: Answer<Vec<u8>>) -> Attempt<T> {
@@ -560,15 +615,15 @@ fn decode<T: DeserializeOwned>(status: StatusCode, answer: Answer<Vec<u8>>) -> A
 }
 
 fn refused<T>(status: StatusCode, body: &[u8]) -> Attempt<T> {
-    let error = ReceivedError::read(status.as_u16(), body);
-    if error.maybe_applied {
-        Attempt::MaybeHappened(AttemptError::Server(error))
-    } else if error.known_code() == Some(ErrorCode::TokenExpired) {
-        Attempt::TokenExpired(error)
-    } else if error.retryable {
-        Attempt::NotHappened(AttemptError::Server(error))
+    let refusal = Refusal::read(status.as_u16(), body);
+    if refusal.error.maybe_applied {
+        Attempt::MaybeHappened(AttemptError::Server(refusal.error))
+    } else if refusal.error.known_code() == Some(ErrorCode::TokenExpired) {
+        Attempt::TokenExpired(refusal.error)
+    } else if refusal.error.retryable {
+        Attempt::NotHappened(AttemptError::Server(refusal.error))
     } else {
-        Attempt::Refused(error)
+        Attempt::Refused(refusal)
     }
 }
 

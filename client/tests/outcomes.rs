@@ -462,7 +462,7 @@ async fn a_download_begins_again_if_its_node_hangs() {
 
 #[tokio::test]
 async fn a_consumer_abandons_the_claims_of_lost_responses() {
-    let empty = || Reply::Json(200, "{}".into());
+    let empty = || Reply::Json(200, r#"{"messages": []}"#.into());
     let node = FakeNode::start([Reply::Hangup, empty(), empty()]).await;
     let consumer = Consumer::new(client(&[&node.url]), "t", "g", ConsumerOptions::default());
     consumer.next_batch().await.unwrap();

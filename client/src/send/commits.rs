@@ -44,6 +44,8 @@ pub(crate) struct KeyedCommit {
     request: Box<RawValue>,
     #[serde(skip)]
     attempts: AtomicU32,
+    #[serde(skip)]
+    reason: Mutex<Option<String>>,
 }
 
 impl KeyedCommit {
@@ -54,12 +56,18 @@ impl KeyedCommit {
             traceparent: trace::traceparent(),
             request: to_raw_value(body).map_err(not_json)?,
             attempts: AtomicU32::new(0),
+            reason: Mutex::default(),
         }))
     }
 
     /// Returns the number of its attempts on both routes.
     pub fn attempts(&self) -> u32 {
         self.attempts.load(Ordering::Relaxed)
+    }
+
+    /// Returns the `reason` of the error with which the server has refused it.
+    pub fn reason(&self) -> Option<String> {
+        lock(&self.reason).clone()
     }
 }
 
@@ -168,7 +176,10 @@ impl Commits {
         };
         let options = RequestOptions::idempotent(commit.idempotency_key.as_str());
         let call = post(paths::SQL, &options);
-        self.route.sender.send_after(first, call, &attach).await
+        let (sender, mut reason) = (&self.route.sender, None);
+        let sent = sender.send_after(first, call, &attach, &mut reason).await;
+        *lock(&commit.reason) = reason;
+        sent
     }
 
     async fn share(&self, commit: &Arc<KeyedCommit>) -> Reply {

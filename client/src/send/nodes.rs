@@ -6,7 +6,7 @@
 use std::error::Error;
 use std::future::pending;
 use std::io;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ pub struct Nodes {
     /// Position of the node to which the next request is sent.
     preferred: AtomicUsize,
     verdicts: AtomicU64,
+    has_answered: AtomicBool,
     /// For each node, its state and the signal that it hangs.
     states: Vec<(Mutex<State>, Notify)>,
 }
@@ -64,6 +65,7 @@ impl Nodes {
             urls,
             preferred: AtomicUsize::new(0),
             verdicts: AtomicU64::new(0),
+            has_answered: AtomicBool::new(false),
         })
     }
 
@@ -79,6 +81,11 @@ impl Nodes {
     pub fn verdicts(&self) -> u64 {
         self.verdicts.load(Ordering::Relaxed)
     }
+
+    /// Returns true if any of the nodes has ever answered a request.
+    pub fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
+    }
 }
 
 impl Node {
@@ -90,6 +97,11 @@ impl Node {
     pub fn hear(&self) {
         let mut state = self.state();
         (state.heard_at, state.hung_at) = (Some(Instant::now()), None);
+    }
+
+    /// Notes that the node itself, and not a proxy before it, has answered a request.
+    pub fn note_answer(&self) {
+        self.all.has_answered.store(true, Ordering::Relaxed);
     }
 
     /// Makes the next request start with the following node.

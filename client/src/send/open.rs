@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::nodes::{BODY_SILENCE, Node, REQUEST_SILENCE};
+use super::refusal::Refusal;
 use super::tries::{AttemptError, HANGS};
 use super::{ANSWER_GRACE, Attempt, Call, Sender, give_up, read, root_cause};
 use crate::{Error, UnknownCause};
@@ -82,7 +83,7 @@ impl Sender {
                         token_renewed = true;
                         continue;
                     }
-                    Attempt::TokenExpired(error) | Attempt::Refused(error) => {
+                    Attempt::TokenExpired(error) | Attempt::Refused(Refusal { error, .. }) => {
                         return Err(Error::Refused(Box::new(error)));
                     }
                     Attempt::NotHappened(failure) | Attempt::MaybeHappened(failure) => failure,

@@ -3,6 +3,7 @@
 use reqwest::multipart::Form;
 use serde::de::DeserializeOwned;
 
+use super::refusal::Refusal;
 use super::{Attempt, AttemptError, Call, Sender, attempt, give_up};
 use crate::{Answer, Error};
 
@@ -23,7 +24,7 @@ impl Sender {
         let request = self.request(node.url(), &call, Some(&token), left);
         match attempt(&node, request.multipart(form), left, true).await {
             Some(Attempt::Answered(answer)) => Ok(answer),
-            Some(Attempt::Refused(error) | Attempt::TokenExpired(error)) => {
+            Some(Attempt::Refused(Refusal { error, .. }) | Attempt::TokenExpired(error)) => {
                 Err(Error::Refused(Box::new(error)))
             }
             Some(Attempt::NotHappened(failure)) => Err(give_up(Some(failure), false, Vec::new())),

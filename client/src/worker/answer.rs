@@ -80,6 +80,10 @@ struct State {
     uses_sql: bool,
     /// True if the writer is dropped.
     is_closed: bool,
+    /// True if the writer has returned the text.
+    is_finished: bool,
+    /// True if the text belongs to a failure, so that the next answer replaces it.
+    is_void: bool,
 }
 
 impl State {
@@ -110,16 +114,6 @@ impl State {
         Some((row.n, &self.text[row.text.clone()]))
     }
 
-    /// Lets the next stream of the job take the numbers of refused rows, so that it has no gap.
-    fn give_back(&self, numbers: &AtomicU32) {
-        let refused = &self.rows[self.accepted..];
-        if let (false, Some(first)) = (self.is_resending, refused.first())
-            && numbers.load(Ordering::Relaxed) as usize == first.n as usize + refused.len()
-        {
-            numbers.store(first.n, Ordering::Relaxed);
-        }
-    }
-
     fn resend_if_due(&mut self, now: Instant) {
         if self.is_stale && !self.is_resending && self.resend_at.is_none_or(|at| at <= now) {
             (self.accepted, self.is_stale, self.is_resending) = (0, false, true);
@@ -143,24 +137,42 @@ impl State {
     }
 }
 
+/// The rows that readers join. The answers of a lease share it if they have the same table and
+/// question, until one of them is void.
+#[derive(Debug)]
+pub struct Attempt {
+    /// The value of the column `attempt`.
+    pub id: String,
+    /// The next `n`.
+    pub numbers: AtomicU32,
+}
+
 /// One call of [`crate::Job::stream`].
 #[derive(Debug)]
 pub struct Answer {
     pub lease: Arc<Lease>,
     table: String,
     question: Value,
-    /// The next `n`. The answers of a lease share it if they have the same table and question.
-    numbers: Arc<AtomicU32>,
+    attempt: Arc<Attempt>,
+    /// The length of the text of earlier answers, with which this one begins a new attempt.
+    repeated_bytes: usize,
     state: watch::Sender<State>,
 }
 
 impl Answer {
-    pub fn new(lease: Arc<Lease>, table: &str, question: Value, numbers: Arc<AtomicU32>) -> Answer {
+    pub fn new(
+        lease: Arc<Lease>,
+        table: &str,
+        question: Value,
+        attempt: Arc<Attempt>,
+        repeated_bytes: usize,
+    ) -> Answer {
         Answer {
             lease,
             table: table.to_owned(),
             question,
-            numbers,
+            attempt,
+            repeated_bytes,
             state: watch::Sender::new(State::default()),
         }
     }
@@ -177,23 +189,42 @@ impl Answer {
         wakes
     }
 
-    /// Discards the text that is in no row yet.
+    /// Discards the text that is in no row yet. An unfinished answer becomes void.
     pub fn close(&self) {
+        if !self.state.borrow().is_finished {
+            self.void();
+        }
         self.change(|state| {
             state.text.truncate(state.cut_bytes());
             state.is_closed = true;
         });
     }
 
+    /// Notes that the text so far, if there is any, belongs to a failure.
+    pub fn void(&self) {
+        self.change(|state| state.is_void |= !state.text.is_empty());
+    }
+
+    pub fn is_void(&self) -> bool {
+        self.state.borrow().is_void
+    }
+
+    /// Returns the text of the writer's own tokens.
+    pub fn text(&self) -> String {
+        let state = self.state.borrow();
+        let own = state.text.get(self.repeated_bytes..);
+        own.unwrap_or_default().to_owned()
+    }
+
     /// Waits until all rows are accepted, and returns the whole text.
     pub async fn written(&self) -> Result<String, Failure> {
         self.until(|state| state.failure.is_some() || state.is_written())
             .await;
-        let state = self.state.borrow();
-        match &state.failure {
-            Some(failure) => Err(failure.clone()),
-            None => Ok(state.text.clone()),
+        if let Some(failure) = &self.state.borrow().failure {
+            return Err(failure.clone());
         }
+        self.change(|state| state.is_finished = true);
+        Ok(self.text())
     }
 
     /// Returns true if the sender has rows of this answer to send, now or later.
@@ -215,13 +246,13 @@ impl Answer {
         let mut head = WRITE_FRAME_BYTES + 6 * names.map(String::len).sum::<usize>();
         (write.fence, write.user) = (Some(fence), user);
         let question = Param::from(self.question.clone());
-        let attempt = Param::from(Value::from(self.lease.id.as_str()));
+        let attempt = Param::from(Value::from(self.attempt.id.as_str()));
         let frame = ROW_FRAME_BYTES + question.json().len() + attempt.json().len();
         let mut rows = 0..0;
         self.state.send_if_modified(|state| {
             state.resend_if_due(now);
             rows = state.accepted..state.accepted;
-            while let Some((n, text)) = state.row(rows.end, &self.numbers) {
+            while let Some((n, text)) = state.row(rows.end, &self.attempt.numbers) {
                 let [n, text] = [Value::from(n), Value::from(text)].map(Param::from);
                 let bytes = std::mem::take(&mut head) + frame + text.json().len();
                 if !size.add(bytes, rows.is_empty()) {
@@ -259,9 +290,6 @@ impl Answer {
                 tracing::warn!(lease = self.lease.id, ?failure, "tokens were not written");
             }
             state.failure = Some(failure.clone());
-            if !may_pass {
-                state.give_back(&self.numbers);
-            }
         });
     }
 
@@ -291,12 +319,17 @@ impl Answer {
             next_write_at = Instant::now() + GATHER;
             let mut row = None;
             self.change(|state| {
-                let next = state.row(state.accepted, &self.numbers);
+                let next = state.row(state.accepted, &self.attempt.numbers);
                 row = next.map(|(_, text)| Value::from(text));
             });
             let Some(text) = row else { continue };
             let n = lease.token_rows.fetch_add(1, Ordering::Relaxed).into();
-            let params = vec![self.question.clone(), lease.id.as_str().into(), n, text];
+            let params = vec![
+                self.question.clone(),
+                self.attempt.id.as_str().into(),
+                n,
+                text,
+            ];
             match lease.write(lease.as_user(&sql, params)).await {
                 Ok(()) => self.change(|state| state.accepted += 1),
                 Err(error) => return error.into(),
@@ -329,18 +362,6 @@ mod tests {
         assert_eq!(fitting(1, false), REQUEST_MAX_ROWS);
         assert_eq!(fitting(REQUEST_MAX_BYTES / 3, false), 3);
         assert_eq!(fitting(REQUEST_MAX_BYTES + 1, true), 1);
-    }
-
-    #[test]
-    fn the_numbers_of_refused_rows_are_free_again() {
-        let (mut state, numbers) = (State::default(), AtomicU32::new(5));
-        for position in 0..3 {
-            state.text.push('a');
-            state.row(position, &numbers).unwrap();
-        }
-        state.accept(0..1, Instant::now());
-        state.give_back(&numbers);
-        assert_eq!(numbers.into_inner(), 6);
     }
 
     #[test]

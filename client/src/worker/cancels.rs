@@ -5,14 +5,15 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{SqlRequest, SqlResponse, paths};
+use api::{ResultSet, SqlRequest, paths};
 use reqwest::Method;
+use serde::Deserialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lease::{Group, Lease, PAUSE, may_pass};
-use super::results::{number, rows};
+use super::results::number;
 use crate::send::{Call, json};
 use crate::{Error, RequestOptions};
 
@@ -26,6 +27,12 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The leases of cancelled messages, each with the end of its grace time.
 type Cancelled = HashMap<String, Instant>;
+
+/// The response to a poll. It requires the result, so that a proxy's JSON is not an empty list.
+#[derive(Deserialize)]
+struct Listed {
+    results: [ResultSet; 1],
+}
 
 /// A handle of the task that asks for cancels. Dropping it ends the task at once.
 pub struct Cancels {
@@ -125,9 +132,10 @@ async fn poll(group: &Group, after: u64) -> Result<(u64, Cancelled), Error> {
         with_token: true,
         waits: Duration::from_secs(POLL_SECONDS),
     };
-    let response = group.client.inner.send::<SqlResponse>(call).await?;
+    let sender = group.client.inner.for_polls();
+    let [listed] = sender.send::<Listed>(call).await?.body.results;
     let (mut last, mut cancelled) = (0, Cancelled::new());
-    for row in rows(response.body) {
+    for row in listed.rows.unwrap_or_default() {
         if let [lease_id, _partition, _offset, position, remaining_ms, ..] = &row[..]
             && let Some(lease_id) = lease_id.as_str()
         {

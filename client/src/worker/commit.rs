@@ -42,6 +42,22 @@ struct Statements<'a> {
     statements: &'a [SqlStatement],
 }
 
+/// The error of a commit.
+pub struct CommitError {
+    pub error: Error,
+    /// The case of the error's code. Only a commit that fits into one request has it.
+    pub reason: Option<String>,
+}
+
+impl From<Error> for CommitError {
+    fn from(error: Error) -> CommitError {
+        CommitError {
+            error,
+            reason: None,
+        }
+    }
+}
+
 /// Commits the writes with `own`, which is an ACK, a STEP or a SPAWN. With `wants_next`, a commit
 /// that fits into one request also leases the next message, if one is ready.
 pub async fn commit(
@@ -50,7 +66,7 @@ pub async fn commit(
     own: SqlStatement,
     mut writes: Vec<Write>,
     wants_next: bool,
-) -> Result<Option<Lease>, Error> {
+) -> Result<Option<Lease>, CommitError> {
     // A node takes such a statement only in the first 64 MiB of a transaction.
     let own = Write {
         statement: own,
@@ -73,7 +89,7 @@ pub async fn commit(
     };
     let committed = lease.repeat(run).await;
     roll_back(lease).await;
-    committed.map(|()| None)
+    Ok(committed.map(|()| None)?)
 }
 
 async fn in_one_request(
@@ -81,7 +97,7 @@ async fn in_one_request(
     commits: &Commits,
     statements: Vec<SqlStatement>,
     wants_next: bool,
-) -> Result<Option<Lease>, Error> {
+) -> Result<Option<Lease>, CommitError> {
     let group = &lease.group;
     let mut claim = wants_next.then(|| group.claims.begin());
     let body = Commit {
@@ -105,7 +121,10 @@ async fn in_one_request(
         // The response to a repeated commit lacks the message that the first one has leased.
         claim.is_settled = matches!(next, Ok(Some(_))) || keyed.attempts() == 1;
     }
-    next
+    next.map_err(|error| CommitError {
+        error,
+        reason: keyed.reason(),
+    })
 }
 
 /// Sends the requests in a new open transaction, and commits it. `client` must not repeat a

@@ -15,7 +15,9 @@ use tokio::time::Instant;
 use super::children::{Child, Parent};
 use super::failure::Failure;
 use super::lease::{Lease, Writes, may_pass};
-use super::steps::{RESULT_MAX_BYTES, Signal, StepWrites, Steps, WaitError};
+use super::steps::{
+    RESULT_MAX_BYTES, RaceMember, RaceWinner, Signal, StepWrites, Steps, WaitError,
+};
 use super::tokens::{Streams, TokenWriter};
 use super::write::{JobWrite, Write, Writer, qualified, statement};
 use crate::files::FileInMemory;
@@ -309,7 +311,8 @@ impl Job {
     /// # Errors
     /// Those of a step, also if one of the two groups was not made by CREATE CONSUMER GROUP. If the
     /// handler returns the error of an exceeded limit, or of a payload that is not JSON, the
-    /// message is rejected.
+    /// message is rejected. After the limit on unfinished descendants, it returns later instead, at
+    /// no cost in attempts, for at most an hour.
     pub async fn spawn(
         &self,
         name: &str,
@@ -332,6 +335,32 @@ impl Job {
         timeout: Option<Duration>,
     ) -> Result<Vec<T>, WaitError> {
         self.steps.join(children, timeout).await
+    }
+
+    /// Waits like [`Job::wait_for`] until the first of these named members ends, and returns it.
+    /// Each run gets the same winner. The losers use no signal, and their children go on. Races are
+    /// numbered like [steps](Job::step).
+    ///
+    /// ```no_run
+    /// use client::RaceMember::{Signal, Sleep};
+    ///
+    /// async fn is_approved(job: &client::Job) -> Result<bool, client::Failure> {
+    ///     let hour = std::time::Duration::from_secs(3600);
+    ///     let members = [("ok", Signal("ok")), ("late", Sleep(hour))];
+    ///     let winner = job.race("approval", &members).await?;
+    ///     Ok(winner.name == "ok" && winner.signal::<bool>()?.value)
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`WaitError::ChildFailed`] if children win because one has failed. [`WaitError::Failed`] if
+    /// there is no member, if two have the same name, or if a list of children is empty.
+    pub async fn race(
+        &self,
+        name: &str,
+        members: &[(&str, RaceMember<'_>)],
+    ) -> Result<RaceWinner, WaitError> {
+        self.steps.race(name, members).await
     }
 
     /// Sets the result that the parent gets if the handler succeeds. The default is null. In a job

@@ -172,6 +172,7 @@ impl Group {
             token_rows: AtomicU32::new(0),
             incurable: Mutex::default(),
             rejections: Mutex::default(),
+            full_family: Mutex::default(),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             lost: Notify::new(),
@@ -225,6 +226,8 @@ pub struct Lease {
     incurable: Mutex<HashSet<String>>,
     /// The texts of the errors that reject the message in every group.
     rejections: Mutex<HashSet<String>>,
+    /// The texts of the errors of spawns beyond the limit on unfinished descendants.
+    full_family: Mutex<HashSet<String>>,
     /// The number of successful extensions.
     extensions: AtomicU32,
     /// True if the lease is no longer extended.
@@ -308,6 +311,16 @@ impl Lease {
     /// Notes that the message is rejected if an error with this text ends the handler.
     pub fn note_rejection(&self, text: String) {
         lock(&self.rejections).insert(text);
+    }
+
+    /// Notes that an error with this text passes when descendants of the job finish.
+    pub fn note_full_family(&self, text: String) {
+        lock(&self.full_family).insert(text);
+    }
+
+    /// Returns true if the limit on unfinished descendants has caused the failure with this text.
+    pub fn is_full_family(&self, text: &str) -> bool {
+        contains_any(text, &self.full_family) && !contains_any(text, &self.rejections)
     }
 
     /// Ends the handler, and commits none of its writes.

@@ -32,7 +32,7 @@ pub use self::job::Job;
 use self::lease::Group;
 use self::places::{Mode, Phase, Places};
 pub use self::status::{JobState, JobStatus};
-pub use self::steps::{Signal, WaitError};
+pub use self::steps::{RaceMember, RaceWinner, Signal, WaitError};
 pub use self::tokens::TokenWriter;
 pub use self::wake::{WakeHandler, WakeOptions, WakeResponse};
 pub use self::write::JobWrite;

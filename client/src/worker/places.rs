@@ -237,7 +237,12 @@ where
                 () = self.out_of_time() => {}
             }
         }
-        outcome
+        match outcome {
+            Err(Failure::Error(text)) if lease.is_full_family(&text) => {
+                Err(steps.wait_for_room(&self.commits, text).await)
+            }
+            outcome => outcome,
+        }
     }
 
     /// Commits or releases a message. Returns the next one if the commit has leased it.
@@ -263,7 +268,7 @@ where
                 tokio::select! {
                     committed = ack => match committed {
                         Ok(next) => return next,
-                        Err(error) => error.into(),
+                        Err(failed) => failed.error.into(),
                     },
                     () = too_late => self.interruption(lease),
                 }

@@ -5,12 +5,13 @@
 //! replies to it.
 
 mod calls;
+mod family;
 mod names;
 mod polling;
+mod race;
 mod records;
 mod scheduler;
 
-use std::collections::HashSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -23,10 +24,12 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 
 pub use self::calls::WaitError;
-use self::calls::{Calls, Handle, Reply, Stage, handler_ended};
+use self::calls::{Calls, Handle, Kind, Reply, Stage, handler_ended};
+pub use self::race::{RaceMember, RaceWinner};
 pub use self::records::RESULT_MAX_BYTES;
 use self::records::{Commit, Record, Records, TIMED_OUT, WaitOptions};
 use self::scheduler::Scheduler;
+use super::answer::Answer;
 use super::children::{Child, ChildFailed, ChildOutcome};
 use super::failure::Failure;
 use super::lease::Lease;
@@ -64,6 +67,14 @@ struct Done {
 pub struct StepWrites {
     lease_id: String,
     pub writes: Mutex<Vec<Write>>,
+    /// The answers that it has streamed. They become void unless it commits.
+    pub answers: Mutex<Vec<Arc<Answer>>>,
+}
+
+impl Drop for StepWrites {
+    fn drop(&mut self) {
+        lock(&self.answers).iter().for_each(|answer| answer.void());
+    }
 }
 
 impl StepWrites {
@@ -124,13 +135,14 @@ impl Steps {
         name: &str,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let call = self.call(name, None)?;
+        let call = self.call(name, Kind::Step)?;
         if let Some(record) = self.reply(&call).await? {
             return Ok(parse(&call.name, &record.result)?);
         }
         let step = Arc::new(StepWrites {
             lease_id: self.lease.id.clone(),
             writes: Mutex::default(),
+            answers: Mutex::default(),
         });
         let span = self.scope.step(&call.name);
         let result = {
@@ -155,6 +167,7 @@ impl Steps {
             span,
         }));
         let record = self.record(&call).await?;
+        lock(&step.answers).clear();
         Ok(parse(&call.name, &record.result)?)
     }
 
@@ -165,12 +178,7 @@ impl Steps {
         timeout: Option<Duration>,
     ) -> Result<Signal<T>, WaitError> {
         let name = format!("wait:{signal}");
-        let options = WaitOptions {
-            signal: Some(signal.to_owned()),
-            children: None,
-            timeout,
-        };
-        let call = self.call(&name, Some(options))?;
+        let call = self.call(&name, Kind::Wait(WaitOptions::of_signal(signal, timeout)))?;
         let record = self.record(&call).await?;
         if record.state == TIMED_OUT {
             return Err(WaitError::TimedOut(signal.to_owned()));
@@ -183,7 +191,7 @@ impl Steps {
 
     /// See [`crate::Job::sleep`].
     pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
-        let call = self.call("sleep", Some(WaitOptions::of_sleep(time)))?;
+        let call = self.call("sleep", Kind::Wait(WaitOptions::of_sleep(time)))?;
         self.record(&call).await.map(drop)
     }
 
@@ -195,7 +203,7 @@ impl Steps {
         group: &str,
         payload: impl Serialize,
     ) -> Result<Child, Failure> {
-        let call = self.call(name, None)?;
+        let call = self.call(name, Kind::Step)?;
         let name = call.name.clone();
         if self.reply(&call).await?.is_some() {
             return Ok(Child { name });
@@ -227,27 +235,22 @@ impl Steps {
         if children.is_empty() {
             return Ok(Vec::new());
         }
-        let names: Vec<String> = children.iter().map(|child| child.name.clone()).collect();
-        let (mut distinct, mut seen) = (names.clone(), HashSet::new());
-        distinct.retain(|name| seen.insert(name.clone()));
-        let options = WaitOptions {
-            signal: None,
-            children: Some(distinct),
-            timeout,
-        };
-        let call = self.call(JOIN, Some(options))?;
+        let call = self.call(JOIN, Kind::Wait(WaitOptions::of_join(children, timeout)))?;
         let record = self.record(&call).await;
-        let results = record.and_then(|record| results_of(&names, &record));
-        results.inspect_err(|error| {
-            let is_final = match error {
-                WaitError::ChildFailed(_) => true,
-                WaitError::Failed(error) => error.code() == Some(ErrorCode::ValueTooLarge),
-                WaitError::TimedOut(_) | WaitError::Cancelled => false,
-            };
-            if is_final {
-                self.lease.note_rejection(error.to_string());
-            }
-        })
+        let results = record.and_then(|record| results_of(children, &record));
+        results.inspect_err(|error| self.note_join_error(error))
+    }
+
+    /// Notes that the message is rejected if the handler returns an error that no attempt can cure.
+    fn note_join_error(&self, error: &WaitError) {
+        let is_final = match error {
+            WaitError::ChildFailed(_) => true,
+            WaitError::Failed(error) => error.code() == Some(ErrorCode::ValueTooLarge),
+            WaitError::TimedOut(_) | WaitError::Cancelled => false,
+        };
+        if is_final {
+            self.lease.note_rejection(error.to_string());
+        }
     }
 
     /// Returns the failure of a step's work when its turn has come.
@@ -259,14 +262,14 @@ impl Steps {
         failure
     }
 
-    /// Registers a wait, or without options a step.
-    fn call(&self, name: &str, wait: Option<WaitOptions>) -> Result<Handle<'_>, Error> {
+    /// Registers a call, unless it is inside a step.
+    fn call(&self, name: &str, kind: Kind) -> Result<Handle<'_>, Error> {
         if StepWrites::current(&self.lease).is_some() {
             return Err(Error::Configuration(format!(
                 "`{name}` is inside a step, which can contain no step or wait; move it out"
             )));
         }
-        Ok(self.calls.register(name, wait))
+        Ok(self.calls.register(name, kind))
     }
 
     async fn reply(&self, call: &Handle<'_>) -> Reply {
@@ -284,15 +287,16 @@ impl Steps {
     }
 }
 
-/// Reads the results of the children with these names from the record of their join.
-fn results_of<T: DeserializeOwned>(names: &[String], join: &Record) -> Result<Vec<T>, WaitError> {
+/// Reads the results of these children from the record of their join.
+fn results_of<T: DeserializeOwned>(children: &[Child], join: &Record) -> Result<Vec<T>, WaitError> {
     if join.state == TIMED_OUT {
         return Err(WaitError::TimedOut(JOIN.to_owned()));
     }
     let stored: Vec<ChildOutcome> = parse(&join.name, &join.result)?;
-    let position = |name: &String| stored.iter().position(|outcome| outcome.name == *name);
+    let names: Vec<&String> = children.iter().map(|child| &child.name).collect();
+    let position = |name: &&String| stored.iter().position(|outcome| outcome.name == **name);
     let positions: Vec<usize> = names.iter().filter_map(position).collect();
-    if positions.len() < names.len() || stored.iter().any(|child| !names.contains(&child.name)) {
+    if positions.len() < names.len() || stored.iter().any(|child| !names.contains(&&child.name)) {
         return Err(WaitError::Failed(Error::Configuration(format!(
             "`{}` had other children in an earlier run; join the same ones in each run",
             join.name

@@ -6,27 +6,63 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-use super::answer::Answer;
+use super::answer::{Answer, Attempt};
 use super::failure::Failure;
 use super::lease::Lease;
 use super::sender::TokenSender;
+use super::steps::StepWrites;
 use crate::lock::lock;
 
 /// The answers of one job. They are kept while its handler runs, because a node may lose them.
 #[derive(Debug)]
 pub struct Streams {
     sender: TokenSender,
-    answers: Mutex<Vec<Arc<Answer>>>,
-    /// The next `n` for each table and question.
-    numbers: Mutex<HashMap<(String, String), Arc<AtomicU32>>>,
+    /// The answers for each table and question.
+    transcripts: Mutex<HashMap<(String, String), Transcript>>,
+}
+
+/// The answers whose text readers show as one.
+#[derive(Debug)]
+struct Transcript {
+    answers: Vec<Arc<Answer>>,
+    attempt: Arc<Attempt>,
+    restarts: u32,
+}
+
+impl Transcript {
+    fn new(lease: &Lease) -> Transcript {
+        Transcript {
+            answers: Vec::new(),
+            attempt: attempt(lease.id.clone()),
+            restarts: 0,
+        }
+    }
+
+    /// Takes the text of void answers back with a new attempt, because readers show only the latest
+    /// one. Returns the text of the other answers that the next one must then repeat.
+    fn drop_void(&mut self, lease: &Lease) -> String {
+        let count = self.answers.len();
+        self.answers.retain(|answer| !answer.is_void());
+        if self.answers.len() == count {
+            return String::new();
+        }
+        self.restarts += 1;
+        // The number has a fixed width, because readers compare attempts as texts.
+        self.attempt = attempt(format!("{}.{:06}", lease.id, self.restarts));
+        self.answers.iter().map(|answer| answer.text()).collect()
+    }
+}
+
+fn attempt(id: String) -> Arc<Attempt> {
+    let numbers = AtomicU32::new(0);
+    Arc::new(Attempt { id, numbers })
 }
 
 impl Streams {
     pub fn new(sender: TokenSender) -> Streams {
         Streams {
             sender,
-            answers: Mutex::default(),
-            numbers: Mutex::default(),
+            transcripts: Mutex::default(),
         }
     }
 
@@ -37,12 +73,22 @@ impl Streams {
             table.to_owned(),
             text.unwrap_or_else(|| question.to_string()),
         );
-        let numbers = Arc::clone(lock(&self.numbers).entry(key).or_default());
-        let answer = Arc::new(Answer::new(lease, table, question, numbers));
-        lock(&self.answers).push(Arc::clone(&answer));
+        let mut transcripts = lock(&self.transcripts);
+        let transcript = transcripts
+            .entry(key)
+            .or_insert_with(|| Transcript::new(&lease));
+        let (repeated, step) = (transcript.drop_void(&lease), StepWrites::current(&lease));
+        let attempt = Arc::clone(&transcript.attempt);
+        let answer = Arc::new(Answer::new(lease, table, question, attempt, repeated.len()));
+        transcript.answers.push(Arc::clone(&answer));
+        if let Some(step) = step {
+            lock(&step.answers).push(Arc::clone(&answer));
+        }
         self.sender.add(&answer);
         let sender = self.sender.clone();
-        TokenWriter { answer, sender }
+        let writer = TokenWriter { answer, sender };
+        writer.push(&repeated);
+        writer
     }
 }
 
@@ -50,6 +96,9 @@ impl Streams {
 /// writers of a worker share their requests.
 ///
 /// Its writes fail with `LEASE_LOST` after the end of the job, so finish it in the handler.
+///
+/// For readers, the next writer of the same table and question continues its text. It replaces the
+/// text instead if this writer was dropped before it finished, or if its step has failed.
 #[derive(Debug)]
 pub struct TokenWriter {
     answer: Arc<Answer>,

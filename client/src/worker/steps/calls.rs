@@ -40,6 +40,29 @@ pub fn handler_ended() -> WaitError {
 /// The finished record of a call. Without one, a step may begin its work or return its failure.
 pub type Reply = Result<Option<Record>, WaitError>;
 
+/// The kind of a call, with the events that end it.
+#[derive(Debug)]
+pub enum Kind {
+    Step,
+    Wait(WaitOptions),
+    /// The names and the waits of the members.
+    Race(Vec<(String, WaitOptions)>),
+}
+
+impl Kind {
+    /// Returns the stored names and the options of the waits of a call with this name.
+    pub fn waits(&self, name: &str) -> Vec<(String, &WaitOptions)> {
+        match self {
+            Kind::Step => Vec::new(),
+            Kind::Wait(options) => vec![(name.to_owned(), options)],
+            Kind::Race(members) => members
+                .iter()
+                .map(|(member, options)| (format!("{name}/{member}"), options))
+                .collect(),
+        }
+    }
+}
+
 /// The progress of a call.
 #[derive(Debug)]
 pub enum Stage {
@@ -71,8 +94,7 @@ pub enum Interest {
 #[derive(Debug)]
 pub struct Call {
     pub name: String,
-    /// None for a step.
-    pub wait: Option<WaitOptions>,
+    pub kind: Kind,
     pub stage: Stage,
     pub interest: Interest,
     /// True if another task than that of the handler has polled it last.
@@ -88,6 +110,20 @@ pub struct Call {
 impl Call {
     pub fn is_awaited(&self) -> bool {
         self.interest == Interest::Awaited
+    }
+
+    pub fn is_wait(&self) -> bool {
+        !matches!(self.kind, Kind::Step)
+    }
+
+    /// Returns the position and the record of its result. In a race, the earliest one counts.
+    pub fn finished<'r>(&self, records: &'r Records) -> Option<&'r (usize, Record)> {
+        let Kind::Race(_) = self.kind else {
+            return records.finished(&self.name, self.is_wait());
+        };
+        let members = self.kind.waits(&self.name).into_iter();
+        let finished = members.filter_map(|(name, _)| records.finished(&name, true));
+        finished.min_by_key(|(position, _)| *position)
     }
 
     /// Lets a step begin its work. The next probe wakes it.
@@ -159,15 +195,21 @@ impl Calls {
     }
 
     /// Adds a call under the first free name.
-    pub fn register(&self, base: &str, wait: Option<WaitOptions>) -> Handle<'_> {
+    pub fn register(&self, base: &str, kind: Kind) -> Handle<'_> {
         let state = &mut *self.lock();
-        let name = match wait {
-            Some(_) => state.names.take_for_wait(base, state.records.as_ref()),
-            None => state.names.take_for_step(base),
+        let is_stored = |name: &String| {
+            let mut waits = kind.waits(name).into_iter();
+            let records = state.records.as_ref();
+            records.is_some_and(|records| waits.any(|(name, _)| records.contains(&name)))
+        };
+        let name = match kind {
+            Kind::Step => state.names.take_for_step(base),
+            Kind::Wait(_) => state.names.take_for_wait(base, is_stored),
+            Kind::Race(_) => state.names.take_for_race(base, is_stored),
         };
         let call = Call {
             name: name.clone(),
-            wait,
+            kind,
             stage: Stage::New,
             interest: Interest::Awaited,
             is_spawned: task::try_id() != state.handler_task,
@@ -246,7 +288,7 @@ impl Drop for Handle<'_> {
             && (state.is_reacting || call.interest == Interest::Ignored);
         if call.keeps_name {
             state.names.keep(&call.name);
-        } else if call.wait.is_some() {
+        } else if call.is_wait() {
             state.names.free(&call.name);
         } else if has_lost {
             state.names.free_lost(&call.name);

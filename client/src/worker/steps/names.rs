@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use super::records::Records;
-
 /// The names that one run has used.
 #[derive(Debug, Default)]
 pub struct Names {
     taken: HashSet<String>,
+    /// The taken names that belong to races.
+    races: HashSet<String>,
     /// The steps that have failed and have not succeeded since, the latest last.
     failed: Vec<String>,
     /// The steps that have lost a race and have not succeeded since, the latest last.
@@ -22,9 +22,8 @@ impl Names {
     }
 
     /// Puts the latest failed step in front, because a run in which it succeeds may skip the wait.
-    pub fn take_for_wait(&mut self, base: &str, records: Option<&Records>) -> String {
+    pub fn take_for_wait(&mut self, base: &str, is_stored: impl Fn(&String) -> bool) -> String {
         let under = |step: &String| self.first_free(&format!("{step}/{base}"));
-        let is_stored = |name: &String| records.is_some_and(|records| records.contains(name));
         // Released SDKs count a step that has lost a race as failed.
         let begun = self.lost.iter().rev().map(under).find(is_stored);
         let name = begun.or_else(|| self.failed.last().map(under));
@@ -33,12 +32,26 @@ impl Names {
         name
     }
 
-    pub fn is_taken(&self, name: &str) -> bool {
+    /// Same as [`Names::take_for_wait`], but the race also has all names below its own.
+    pub fn take_for_race(&mut self, base: &str, is_stored: impl Fn(&String) -> bool) -> String {
+        let name = self.take_for_wait(base, is_stored);
+        self.races.insert(name.clone());
+        name
+    }
+
+    /// Returns true if no call of this run has the stored wait of this name.
+    pub fn is_skipped(&self, wait: &str) -> bool {
+        let mut prefixes = wait.match_indices('/').map(|(at, _)| &wait[..at]);
+        !self.is_taken(wait) && !prefixes.any(|prefix| self.races.contains(prefix))
+    }
+
+    fn is_taken(&self, name: &str) -> bool {
         self.taken.contains(name)
     }
 
     pub fn free(&mut self, name: &str) {
         self.taken.remove(name);
+        self.races.remove(name);
     }
 
     /// Notes that a call keeps its name for the rest of the run.

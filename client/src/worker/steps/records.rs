@@ -1,6 +1,6 @@
 //! The stored steps and waits of a message, and the statements that read and write them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use api::SqlRequest;
@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::send::Commits;
 use crate::trace::Span;
-use crate::worker::commit::commit;
+use crate::worker::children::Child;
+use crate::worker::commit::{CommitError, commit};
 use crate::worker::failure::Failure;
 use crate::worker::lease::Lease;
 use crate::worker::results::rows;
@@ -18,8 +19,12 @@ use crate::worker::write::{Write, literal, qualified};
 use crate::{Error, RequestOptions};
 
 const DONE: &str = "done";
+pub const SIGNALLED: &str = "signalled";
+pub const JOINED: &str = "joined";
 pub const TIMED_OUT: &str = "timed_out";
 pub const WAITING: &str = "waiting";
+/// The `reason` of the error of a SPAWN in a family with too many unfinished jobs.
+const UNFINISHED_DESCENDANTS: &str = "UNFINISHED_DESCENDANTS";
 /// The server refuses a larger result of a step or child, and a larger payload of a child.
 pub const RESULT_MAX_BYTES: usize = 1024 * 1024;
 
@@ -113,7 +118,8 @@ pub async fn store(
             (lease.own_with("SPAWN", &rest, params), "null".to_owned())
         }
     };
-    let Err(error) = commit(lease, commits, step, writes, false).await else {
+    let Err(CommitError { error, reason }) = commit(lease, commits, step, writes, false).await
+    else {
         return Ok(Record {
             name,
             state: DONE.to_owned(),
@@ -130,7 +136,10 @@ pub async fn store(
     let failure = Failure::Error(text.clone());
     lease.fail_span(&span, &failure);
     // Writes can exceed a quota, which has the same code but can be cured.
-    if is_too_large || (error.code() == Some(ErrorCode::ValueTooLarge) && !has_writes) {
+    let exceeds_limit = error.code() == Some(ErrorCode::ValueTooLarge) && !has_writes;
+    if reason.as_deref() == Some(UNFINISHED_DESCENDANTS) {
+        lease.note_full_family(text.clone());
+    } else if is_too_large || exceeds_limit {
         match child {
             Some(_) => lease.note_rejection(text.clone()),
             None => lease.note_incurable(&failure),
@@ -149,6 +158,24 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
+    pub fn of_signal(signal: &str, timeout: Option<Duration>) -> WaitOptions {
+        WaitOptions {
+            signal: Some(signal.to_owned()),
+            children: None,
+            timeout,
+        }
+    }
+
+    pub fn of_join(children: &[Child], timeout: Option<Duration>) -> WaitOptions {
+        let mut seen = HashSet::new();
+        let distinct = children.iter().filter(|child| seen.insert(&child.name));
+        WaitOptions {
+            signal: None,
+            children: Some(distinct.map(|child| child.name.clone()).collect()),
+            timeout,
+        }
+    }
+
     pub fn of_sleep(time: Duration) -> WaitOptions {
         WaitOptions {
             signal: None,

@@ -98,9 +98,9 @@ impl<'a> Scheduler<'a> {
             call.finish(Err(refusal));
             return Action::Probe;
         }
-        let has_new_step = new_calls(state).any(|(_, call)| call.wait.is_none());
+        let has_new_step = new_calls(state).any(|(_, call)| !call.is_wait());
         if has_new_step && !is_stopping {
-            let steps = new_calls(state).filter(|(_, call)| call.wait.is_none());
+            let steps = new_calls(state).filter(|(_, call)| !call.is_wait());
             steps.for_each(|(_, call)| call.begin());
             return Action::Probe;
         }
@@ -195,7 +195,7 @@ fn return_stored(state: &mut State) -> bool {
     };
     let stored = state.pending.values_mut().filter_map(|call| {
         let is_due = call.is_awaited() && matches!(call.stage, Stage::New | Stage::Committing);
-        let (position, record) = records.finished(&call.name, call.wait.is_some())?;
+        let (position, record) = call.finished(records)?;
         is_due.then_some((*position, record, call))
     });
     let Some((_, record, call)) = stored.min_by_key(|(position, ..)| *position) else {
@@ -203,9 +203,9 @@ fn return_stored(state: &mut State) -> bool {
     };
     call.keeps_name = true;
     call.finish(Ok(Some(record.clone())));
-    if call.wait.is_some() {
+    if call.is_wait() {
         // The same WAIT has stored the other waits. A later one must not get their deadlines.
-        awaited(state).for_each(|(_, call)| call.keeps_name |= call.wait.is_some());
+        awaited(state).for_each(|(_, call)| call.keeps_name |= call.is_wait());
     }
     true
 }
@@ -228,16 +228,17 @@ fn take_ended_step(state: &mut State) -> Option<Action> {
 fn waits(state: &State) -> Vec<Wait> {
     let records = state.records.as_ref();
     let undecided = records.into_iter().flat_map(|records| &records.undecided);
-    let skipped = undecided.filter(|name| !state.names.is_taken(name));
+    let skipped = undecided.filter(|name| state.names.is_skipped(name));
     // A stored wait keeps its signal, its children and its deadline, whatever the options are.
-    let skipped = skipped.map(|name| (name, WaitOptions::of_sleep(Duration::ZERO)));
+    let any_options = WaitOptions::of_sleep(Duration::ZERO);
+    let skipped = skipped.map(|name| (name.clone(), &any_options));
     let is_due = |call: &&Call| call.is_awaited() && matches!(call.stage, Stage::New);
     let called = state.pending.values().filter(is_due);
-    let called = called.filter_map(|call| Some((&call.name, call.wait.clone()?)));
-    let wait = |(name, options): (&String, _)| Wait {
-        name: name.clone(),
-        options,
-        has_begun: records.is_some_and(|records| records.contains(name)),
+    let called = called.flat_map(|call| call.kind.waits(&call.name));
+    let wait = |(name, options): (String, &WaitOptions)| Wait {
+        has_begun: records.is_some_and(|records| records.contains(&name)),
+        name,
+        options: options.clone(),
     };
     skipped.chain(called).map(wait).collect()
 }

@@ -11,27 +11,27 @@ use super::steps::{count, ordered, run, said, say};
 use super::{ANSWERS, App, GROUP, Gate, id, start, until_cells};
 
 /// The group of the children has no order, and never gives a message up by itself.
-const TASKS: &str = "
+pub const TASKS: &str = "
     CREATE TOPIC app.tasks;
     CREATE CONSUMER GROUP 'helper' ON app.tasks WITH (backoff_ms = 60000)";
-const RETRIES: &str =
+pub const RETRIES: &str =
     "ALTER CONSUMER GROUP 'agent' ON app.asked WITH (max_deliveries = 3, backoff_ms = 1)";
 const UNFINISHED: &str = "SELECT sum(lag + in_flight)::int FROM system.consumer_groups";
 
-async fn with_tasks(questions: &[&str]) -> App {
+pub async fn with_tasks(questions: &[&str]) -> App {
     let app = App::start(1).await;
     app.root.ok(TASKS).await;
     app.ask(questions).await;
     app
 }
 
-async fn spawn(job: &Job, payload: impl Into<Value>) -> Result<Child, Failure> {
+pub async fn spawn(job: &Job, payload: impl Into<Value>) -> Result<Child, Failure> {
     job.spawn("task", "app.tasks", "helper", payload.into())
         .await
 }
 
 /// Runs the children that are ready.
-async fn help<F: Future<Output = Result<(), Failure>> + Send + 'static>(
+pub async fn help<F: Future<Output = Result<(), Failure>> + Send + 'static>(
     app: &App,
     handler: impl Fn(Job) -> F + Send + Sync + 'static,
 ) {

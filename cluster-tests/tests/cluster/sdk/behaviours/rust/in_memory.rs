@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{Job, TokenWriter};
+use client::{Failure, Job, TokenWriter};
 use cluster_tests::live::path;
 use cluster_tests::sse::Events;
 use cluster_tests::wait;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
+use super::steps::{run, say};
 use super::{ANSWERS, App, GROUP, Gate, WAIT_MAX, id, start, until_cells};
 
 const TABLE: &str = "CREATE STREAM TABLE app.pieces (question TEXT, attempt TEXT, n INT, text TEXT,
@@ -132,4 +133,53 @@ async fn tokens_are_sent_again_after_a_kill() {
     assert_eq!(rows.await, json!([[0, "a"], [1, "b"], [2, "c"]]));
     running.gate.open();
     until_cells(&app.alice, ANSWERS, json!([["q"]])).await;
+}
+
+/// Streams a text. Unless it is whole, the writer is dropped once readers have the text.
+async fn stream(job: &Job, text: &str, is_whole: bool) -> Result<String, Failure> {
+    let writer = job.stream(id(job), "q");
+    writer.push(text);
+    if is_whole {
+        return writer.finish().await;
+    }
+    let sql = format!("SELECT n FROM {} WHERE text LIKE '%{text}'", id(job));
+    let mut shown = Vec::new();
+    while shown.is_empty() {
+        shown = job.query(&sql, vec![]).await?.rows.unwrap_or_default();
+    }
+    Err("the model has failed".into())
+}
+
+#[tokio::test]
+async fn a_step_that_streams_again_stores_only_its_last_text() {
+    const TABLES: [&str; 2] = ["app.pieces", "app.tokens"];
+    let app = App::start(1).await;
+    app.root.ok(TABLE).await;
+    app.ask(&TABLES).await;
+    let handler = async |job: Job| {
+        job.step("greet", stream(&job, "Hello. ", true)).await?;
+        let failing = async {
+            stream(&job, "A draft.", true).await?;
+            Err::<(), _>(Failure::from("the check has failed"))
+        };
+        job.step("answer", failing).await.unwrap_err();
+        let answer = async {
+            stream(&job, "Half an ans", false).await.unwrap_err();
+            Ok(stream(&job, "The whole ", true).await? + &stream(&job, "answer.", true).await?)
+        };
+        say(&job, &job.step("answer", answer).await?);
+        Ok(())
+    };
+    run(&app, handler).await;
+    let stored = json!([["The whole answer."], ["The whole answer."]]);
+    assert_eq!(app.alice.cells(ANSWERS).await, stored);
+    for table in TABLES {
+        let latest = format!(
+            "SELECT string_agg(text, '' ORDER BY n), min(n) = 0 FROM {table} \
+             GROUP BY attempt ORDER BY attempt DESC LIMIT 1"
+        );
+        // Only in memory does `n` count for each attempt.
+        let shown = json!([["Hello. The whole answer.", table == "app.pieces"]]);
+        assert_eq!(app.alice.cells(&latest).await, shown);
+    }
 }

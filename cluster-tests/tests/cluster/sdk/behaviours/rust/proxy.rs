@@ -1,4 +1,4 @@
-//! A proxy that records the requests of a worker, and can disturb those with several commits.
+//! A proxy that records the requests of a worker, and can disturb them.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -22,6 +22,16 @@ pub enum Shared {
     NotFound,
 }
 
+/// A response that the proxy sends instead of the node's.
+pub struct Replacement {
+    /// A text in the path or the body of the request.
+    pub of: &'static str,
+    pub status: u16,
+    pub body: String,
+    /// True if the node runs the request nevertheless.
+    pub is_forwarded: bool,
+}
+
 pub struct Proxy {
     /// A client whose requests pass the proxy.
     pub client: Client,
@@ -30,6 +40,8 @@ pub struct Proxy {
     http: reqwest::Client,
     /// The path and the body of each request.
     requests: Mutex<Vec<(String, Value)>>,
+    /// Each is used once, for the next request that has its text.
+    pub replacements: Mutex<Vec<Replacement>>,
 }
 
 impl Proxy {
@@ -43,6 +55,7 @@ impl Proxy {
             shared,
             http: client_trusting(None),
             requests: Mutex::default(),
+            replacements: Mutex::default(),
         });
         let accepting = Arc::clone(&proxy);
         tokio::spawn(async move {
@@ -64,6 +77,12 @@ impl Proxy {
     pub fn count(&self, text: &str) -> [usize; 2] {
         let bodies = [SQL, SQL_COMMITS].map(|path| Value::from(self.bodies(path)).to_string());
         bodies.map(|all| all.matches(text).count())
+    }
+
+    fn take_replacement(&self, request: &str) -> Option<Replacement> {
+        let mut all = self.replacements.lock().unwrap();
+        let at = all.iter().position(|it| request.contains(it.of))?;
+        Some(all.remove(at))
     }
 
     /// Serves one request. The end of the connection is the end of its response.
@@ -90,8 +109,17 @@ impl Proxy {
         }
         stream.read_exact(&mut body).await?;
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let replacement = self.take_replacement(&format!("{path} {json}"));
         self.requests.lock().unwrap().push((path.to_owned(), json));
 
+        if let Some(replacement) = replacement {
+            if replacement.is_forwarded {
+                request.body(body).send().await?;
+            }
+            let Replacement { status, body, .. } = replacement;
+            let response = format!("HTTP/1.1 {status} Replaced\r\nconnection: close\r\n\r\n{body}");
+            return Ok(stream.write_all(response.as_bytes()).await?);
+        }
         let mut response = request.body(body).send().await?;
         let status = response.status();
         let start = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n");

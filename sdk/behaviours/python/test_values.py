@@ -210,3 +210,14 @@ def test_outcomes_do_not_depend_on_texts(root, ns, without):
         with pytest.raises(duetdb.Error) as rolled_back:
             ignores_an_error(db)
     assert (lost.value.code, rolled_back.value.code) == ("RESULT_LOST", "ROLLED_BACK")
+
+
+def test_equal_column_names_lose_no_value(root, ns, caplog):
+    root.sql(f"""CREATE TABLE a (id INT, {ns} INT); INSERT INTO a VALUES (1, 2);
+                 CREATE TABLE b (id BIGINT); INSERT INTO b VALUES (3)""")
+    assert (root.sql("SELECT * FROM a").tuples, caplog.messages) == ([(1, 2)], [])
+    for _ in range(2):
+        rows = root.sql("SELECT * FROM a CROSS JOIN b")
+    assert (rows, rows.columns, rows.tuples) == ([{"id": 3, ns: 2}], ["id", ns, "id"], [(1, 2, 3)])
+    [warning] = caplog.messages
+    assert "several columns named 'id'" in warning

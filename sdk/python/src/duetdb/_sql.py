@@ -1,7 +1,9 @@
 """Builds statements and reads their results."""
 
+import logging
 import re
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any, NamedTuple, TypeAlias
 
 from ._errors import Error
@@ -9,6 +11,8 @@ from ._json import dumps, loads, utf8
 from ._values import Row, Vectors, decoder, encode, json_form
 
 Params: TypeAlias = Sequence[object]
+
+log = logging.getLogger("duetdb")
 
 
 class Statement(NamedTuple):
@@ -34,7 +38,10 @@ class Statement(NamedTuple):
 
 
 class Result(list[Row]):
-    """The rows of a statement, each a dict by the names of the columns."""
+    """The rows of a statement, each a dict by the names of the columns.
+
+    Of several columns with the same name, a dict has only the last. `tuples` has all of them.
+    """
 
     def __init__(self, body: Mapping[str, Any], vectors: Vectors = "strings") -> None:
         # Older nodes have only the tag.
@@ -47,9 +54,25 @@ class Result(list[Row]):
         #: The number of returned or affected rows.
         self.row_count: int = body["row_count"]
         decoders = [decoder(column, vectors) for column in schema]
-        for cells in body.get("rows") or []:
-            named = zip(self.columns, decoders, cells, strict=True)
-            self.append({name: decode(cell) for name, decode, cell in named})
+        #: The values of each row, in the order of `columns`.
+        self.tuples: list[tuple[Any, ...]] = [
+            tuple([decode(cell) for decode, cell in zip(decoders, cells, strict=True)])
+            for cells in body.get("rows") or []
+        ]
+        self.extend(dict(zip(self.columns, each, strict=True)) for each in self.tuples)
+        if len(set(self.columns)) < len(self.columns):
+            _warn_once(tuple(self.columns))
+
+
+@lru_cache(maxsize=1024)
+def _warn_once(columns: tuple[str, ...]) -> None:
+    # A program can turn `warnings` into exceptions, and the statement may have committed.
+    repeated = dict.fromkeys(name for name in columns if columns.count(name) > 1)
+    log.warning(
+        "a result has several columns named %s, and each row has only the last value; "
+        "rename them with AS, or read `result.tuples`",
+        " and ".join(map(repr, repeated)),
+    )
 
 
 def statement(sql: str, params: Params = (), as_user: str | None = None) -> Statement:

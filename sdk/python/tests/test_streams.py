@@ -80,17 +80,14 @@ def test_requests_and_streams_use_the_proxy_of_the_environment(monkeypatch):
     asyncio.run(test())
 
 
-@pytest.mark.parametrize("connect_seconds", [0, WAIT], ids=["anyio", "asyncio"])
-def test_a_silent_stream_times_out(monkeypatch, connect_seconds):
-    monkeypatch.setattr("duetdb._sockets._CONNECT_SECONDS", connect_seconds)
-
+def test_a_silent_stream_times_out():
     async def test():
         async with node() as (url, _), AsyncClient(url, token="any") as db:
             # A stall of this process then only repeats the request.
             db._api.transport.has_connected = True
             response = await db._api.transport.send(Request("GET", "/stream", stream_silence=0.2))
             stream = response.extensions["network_stream"]
-            assert isinstance(stream, _Stream) == bool(connect_seconds)
+            assert isinstance(stream, _Stream)
             with pytest.raises(httpx.ReadTimeout):
                 await response.aread()
 

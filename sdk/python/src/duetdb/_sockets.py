@@ -6,17 +6,20 @@ That would be an eighth of a worker's time, and half of that of a process that f
 
 import asyncio
 import selectors
+import socket
 import weakref
 from collections.abc import Iterable
 from contextlib import suppress
+from ipaddress import ip_address
+from itertools import zip_longest
 from ssl import SSLContext
 from typing import Any, cast
 
 import httpcore
 import httpx
 
-# After this time AnyIO connects instead, because it tries the addresses of a host in parallel.
-_CONNECT_SECONDS = 0.5
+# After this time the next address of a host is tried too, as RFC 8305 recommends.
+_NEXT_ADDRESS_SECONDS = 0.25
 # A shorter request leaves in one piece. Reading pauses while this much is unread.
 _BUFFER_BYTES = 64 * 1024
 # Windows has no `poll`, and elsewhere `select` refuses high numbers of sockets.
@@ -46,15 +49,53 @@ class _Backend(httpcore.AnyIOBackend):
         local_address: str | None = None,
         socket_options: Iterable[Any] | None = None,
     ) -> httpcore.AsyncNetworkStream:
-        seconds = min(_CONNECT_SECONDS, timeout / 2) if timeout else _CONNECT_SECONDS
         try:
-            async with asyncio.timeout(seconds):
-                _, stream = await asyncio.get_running_loop().create_connection(_Stream, host, port)
-        except OSError:
-            rest = timeout and timeout - seconds
-            return await super().connect_tcp(host, port, rest, local_address, socket_options)
+            async with asyncio.timeout(timeout):
+                stream = await _connect(await _addresses(host, port))
+        except TimeoutError as error:
+            raise httpcore.ConnectTimeout(error) from error
+        except OSError as error:
+            raise httpcore.ConnectError(error) from error
         self._streams.add(stream)
         return stream
+
+
+async def _addresses(host: str, port: int) -> list[tuple[str, int]]:
+    """Returns the addresses of a host, in which IPv6 and IPv4 alternate."""
+    with suppress(ValueError):
+        ip_address(host)
+        return [(host, port)]
+    # As a text, a malformed name would raise UnicodeError.
+    lookup = asyncio.get_running_loop().getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM)
+    families: dict[int, list[Any]] = {}
+    for family, _, _, _, address in await lookup:
+        families.setdefault(family, []).append(address[:2])
+    return [each for pair in zip_longest(*families.values()) for each in pair if each]
+
+
+async def _connect(addresses: list[tuple[str, int]]) -> "_Stream":
+    """Returns the first connection that succeeds. uvloop lacks `happy_eyeballs_delay`."""
+    loop = asyncio.get_running_loop()
+    attempts: set[asyncio.Task[tuple[asyncio.Transport, _Stream]]] = set()
+    error: BaseException = OSError("the host has no address")
+    try:
+        while addresses or attempts:
+            if addresses:
+                attempts.add(loop.create_task(loop.create_connection(_Stream, *addresses.pop(0))))
+            seconds = _NEXT_ADDRESS_SECONDS if addresses else None
+            ended, _ = await asyncio.wait(
+                attempts, timeout=seconds, return_when=asyncio.FIRST_COMPLETED
+            )
+            for attempt in ended:
+                attempts.remove(attempt)
+                if (failure := attempt.exception()) is None:
+                    return attempt.result()[1]
+                error = failure
+        raise error
+    finally:
+        for attempt in attempts:
+            if not (attempt.cancel() or attempt.cancelled() or attempt.exception()):
+                attempt.result()[0].abort()
 
 
 def _abort_all(streams: Iterable["_Stream"]) -> None:

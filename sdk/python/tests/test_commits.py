@@ -55,8 +55,8 @@ class Node:
         self.transport = Transport(["http://one", "http://two"], "a token", 30, retry_for, None)
         self.transport.credentials.current = Bearer("a token", ("", ""))
         http = httpx.AsyncClient(transport=httpx.MockTransport(self._handle))
-        self.transport._pool = Pool(lambda: http)
-        self.transport._nodes._http = http
+        self.transport._connections.pool = Pool(lambda: http)
+        self.transport._connections.nodes._http = http
 
     def commit(self, text, **options):
         api = Api(self.transport, None, "strings")
@@ -201,7 +201,7 @@ def test_a_commit_leaves_a_node_that_hangs_between_two_lines():
         shared = await node.next()
         shared.line(0, {})
         await first
-        node.transport._nodes.preferred.interrupt()
+        node.transport._connections.nodes.preferred.interrupt()
         single = (await node.next()).request
         key = json.loads(shared.request.content)["commits"][1]["idempotency_key"]
         assert (single.url, single.headers["Idempotency-Key"]) == ("http://two/v1/api/sql", key)

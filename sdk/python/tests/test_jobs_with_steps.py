@@ -24,7 +24,7 @@ def work_async(ns, handler, intercept=None, **options):
     async def main():
         async with AsyncClient(namespace=ns) as db, asyncio.timeout(WAIT):
             if intercept:
-                pool = db._api.transport._pool
+                pool = db._api.transport._connections.pool
                 send = pool.send
                 pool.send = lambda sent, read: intercept(sent.read(), partial(send, sent, read))
             await db.worker("questions", "agent", handler, **options).run_until_idle()

@@ -27,7 +27,7 @@ class Node:
         self.has_request = asyncio.Event()
         transport = Transport(["http://node"], "a token", 30, 0, None)
         http = httpx.AsyncClient(transport=httpx.MockTransport(self._handle))
-        transport._pool = Pool(lambda: http)
+        transport._connections.pool = Pool(lambda: http)
         self._api, self._sender = Api(transport, None, "strings"), Sender(transport)
 
     def job(self, question="q"):

@@ -46,7 +46,7 @@ class Api:
         self.vectors = vectors
         self._namespace = namespace
         self._columns: dict[str, tuple[float, dict[str, Decoder]]] = {}
-        self._lookups = WeakValueDictionary[tuple[str, Bearer | None], _Lookup]()
+        self._lookups = WeakValueDictionary[tuple[str, Bearer | None, object], _Lookup]()
 
     def name(self, name: str) -> str:
         """Returns the name of a table or topic with its namespace."""
@@ -111,7 +111,7 @@ class Api:
 
     async def stream_columns(self, table: str, bearer: Bearer | None) -> dict[str, Decoder]:
         """Returns the decoders for a stream. Streams that open together share a query."""
-        lookup = self._lookups.setdefault((table, bearer), _Lookup())
+        lookup = self._lookups.setdefault((table, bearer, asyncio.get_running_loop()), _Lookup())
         # A query that has begun already may have missed a change of the table.
         outdated = lookup.begun
         while lookup.answered <= outdated:

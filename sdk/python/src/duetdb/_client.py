@@ -79,7 +79,7 @@ def _key(key: str | None) -> dict[str, str]:
 
 
 class AsyncClient:
-    """A client of a cluster, for one event loop. `url` names any nodes, by default DUET_URL."""
+    """A client of a cluster, for one loop at a time. `url` names any nodes, by default DUET_URL."""
 
     def __init__(
         self, url: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]

@@ -64,9 +64,10 @@ class Credentials:
 
     def close(self) -> None:
         for call in self._calls:
-            call.cancel()
-        if self._renewal and not self._renewal.done():
-            self._renewal.set_result(RuntimeError("the client has been closed"))
+            if not call.get_loop().is_closed():
+                call.cancel()
+        if (renewal := self._renewal) and not (renewal.done() or renewal.get_loop().is_closed()):
+            renewal.set_result(RuntimeError("the client has been closed"))
 
     def forget(self) -> None:
         """Lets the next request ask for a token, and not share a renewal that began earlier."""
@@ -88,8 +89,9 @@ class Credentials:
         """
         if self.current:
             return self.current
-        if self._renewal is None or self._renewal.done():
-            self._renewal, self._asked_at = asyncio.get_running_loop().create_future(), -math.inf
+        loop = asyncio.get_running_loop()
+        if self._renewal is None or self._renewal.done() or self._renewal.get_loop() is not loop:
+            self._renewal, self._asked_at = loop.create_future(), -math.inf
         renewal, now = self._renewal, time.monotonic()
         patience = patience if callable(self._source) else math.inf
         if now - self._asked_at >= patience:

@@ -12,7 +12,8 @@ from typing import Any, cast
 
 import httpx
 
-from ._commits import Body, Commits
+from ._commits import Body
+from ._connections import Connections
 from ._credentials import ISSUER, Bearer, Credentials, Token, TokenFailure, User, another_user
 from ._errors import (
     AuthenticationError,
@@ -23,8 +24,7 @@ from ._errors import (
     from_response,
 )
 from ._json import loads
-from ._nodes import Interrupted, Node, Nodes, WatchedStream
-from ._pool import Pool
+from ._nodes import Interrupted, Node, WatchedStream
 from ._request import Request
 from ._sockets import use_asyncio
 
@@ -40,8 +40,6 @@ _TOKEN_CALL_SECONDS = 30
 _TOKEN_BACKGROUND_SECONDS = 10
 # The user of a client whose token function has no token after `forget_token`.
 _NOBODY: User = ("", "nobody")
-# The number of background requests that begin in one turn of the event loop.
-_STARTS_MAX = 2
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
 _parsed_url = lru_cache(maxsize=128)(httpx.URL)
@@ -75,22 +73,38 @@ class Transport:
         ssl = ssl or httpx.create_ssl_context()
         # A load balancer may choose the node by a cookie.
         new_client = partial(httpx.AsyncClient, limits=limits, verify=ssl, cookies=CookieJar())
-        self._http = use_asyncio(new_client())
-        self._pool = Pool(lambda: use_asyncio(new_client()))
-        self._starts = asyncio.Semaphore(_STARTS_MAX)
-        self._nodes = Nodes(urls, self._http)
-        self._commits = Commits(self._attempt)
+        self._new_client = lambda: use_asyncio(new_client())
+        self._urls = list(urls)
+        self._by_loop: dict[asyncio.AbstractEventLoop, Connections] = {}
+        self._is_closed = False
 
     @property
     def url(self) -> str:
         """The URL of the node that gets the next request."""
-        return self._nodes.preferred.url
+        return self._connections.nodes.preferred.url
+
+    @property
+    def _connections(self) -> Connections:
+        """Those of the running loop. A serverless function may have a new loop for each call."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._by_loop:
+            if self._is_closed:
+                raise RuntimeError("Cannot send a request, as the client has been closed.")
+            new = Connections(self._urls, self._new_client, self._attempt)
+            for other, earlier in self._by_loop.copy().items():
+                # A node that has failed must not delay each call again.
+                new.nodes.preferred = new.nodes.all[self._urls.index(earlier.nodes.preferred.url)]
+                if other.is_closed():
+                    self._by_loop.pop(other, None)
+            self._by_loop[loop] = new
+        return self._by_loop[loop]
 
     async def close(self) -> None:
+        self._is_closed = True
         self.credentials.close()
-        self._nodes.close()
-        await self._pool.close()
-        await self._http.aclose()
+        for loop, connections in self._by_loop.copy().items():
+            if not loop.is_closed():
+                await connections.close()
 
     def check_user(self, bearer: Bearer | None) -> None:
         """Raises AuthenticationError if the client has since got the token of another user."""
@@ -107,14 +121,15 @@ class Transport:
         return cast(httpx.Response, await self._send(request))
 
     async def _send(self, request: Request) -> httpx.Response | Body:
-        request.may_share = self._commits.takes(request)
+        own = self._connections
+        request.may_share = own.commits.takes(request)
         if request.is_background and not (request.is_urgent or request.may_share):
             # A request takes many turns of the loop. If hundreds of jobs began theirs at once, each
             # turn would be long, and the tokens of other jobs would wait for all of them.
-            async with self._starts:
+            async with own.starts:
                 await asyncio.sleep(0)
         retry_for = self._retry_for if request.retry_for is None else request.retry_for
-        count = len(self._nodes.all)
+        count = len(own.nodes.all)
         give_up_at: float | None = None
         failures, has_renewed, is_refused = 0, False, False
         keeps_user = request.bearer is not None
@@ -122,12 +137,12 @@ class Transport:
         left: list[Node] = []
         while True:
             bearer = await self._bearer(request, keeps_user and not is_refused)
-            node = self._nodes.preferred
+            node = own.nodes.preferred
             if not (failure := await self._identify(node, bearer, request.timeout, left)):
                 if keeps_user and bearer and request.bearer and bearer.user != request.bearer.user:
                     raise another_user(request.is_in_doubt)
                 request.bearer = bearer
-            attempt = self._commits.attempt if request.may_share else self._attempt
+            attempt = own.commits.attempt if request.may_share else self._attempt
             request.may_share = False
             outcome = failure or await attempt(node, request, left)
             if not isinstance(outcome, Error):
@@ -145,7 +160,7 @@ class Transport:
             if isinstance(outcome, Unavailable):
                 # The token may expire again during a long outage.
                 has_renewed = False
-                self._nodes.leave(node)
+                own.nodes.leave(node)
             failures += 1
             give_up_at = give_up_at or time.monotonic() + retry_for
             ends_pass = failures % count == 0
@@ -208,16 +223,17 @@ class Transport:
     def _change_user(self, user: User) -> None:
         if user != self._user:
             self._user = user
-            for each in self._nodes.all:
+            for each in self._connections.nodes.all:
                 each.interrupt(only_streams=True)
 
     async def _attempt(
         self, node: Node, request: Request, left: list[Node]
     ) -> httpx.Response | Error:
+        nodes = self._connections.nodes
         exchange = self._exchange(node, self._bind(node, request), request)
         try:
             # If the verdict was wrong, a second one must not keep the request from ending.
-            return await (exchange if node in left else self._nodes.wait(node, exchange))
+            return await (exchange if node in left else nodes.wait(node, exchange))
         except httpx.LocalProtocolError:
             # Its text would show the header, which may be the token.
             raise ValueError("the token or the idempotency key has invalid characters") from None
@@ -247,7 +263,7 @@ class Transport:
         silence = request.stream_silence or timeout + _GRACE_SECONDS
         limits = httpx.Timeout(silence, connect=min(timeout, _CONNECT_SECONDS))
         url = _parsed_url(node.url + request.path)
-        return self._http.build_request(
+        return self._connections.http.build_request(
             request.method, url, headers=headers, timeout=limits, **request.content
         )
 
@@ -256,16 +272,16 @@ class Transport:
     ) -> httpx.Response | Error:
         is_stream = request.stream_silence is not None
         if is_stream:
-            response = await self._http.send(bound, stream=True)
+            response = await self._connections.http.send(bound, stream=True)
         else:
-            response = await self._pool.send(bound, request.read)
+            response = await self._connections.pool.send(bound, request.read)
         self.has_connected = True
         if not response.is_success:
             await response.aread()
             return from_response(response)
         if is_stream:
             body = cast(httpx.AsyncByteStream, response.stream)
-            response.stream = WatchedStream(body, self._nodes, node)
+            response.stream = WatchedStream(body, self._connections.nodes, node)
         return response
 
     async def _log_in(self, user: str, password: str) -> str:

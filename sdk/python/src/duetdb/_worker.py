@@ -85,6 +85,7 @@ class AsyncWorker:
         self._stop_between_steps = options.get("stop_between_steps")
         self._stopping = asyncio.Event()
         self._out_of_time = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._has_reported_outage = False
         self._error: Exception | None = None
         # A handler that ignores its cancellation outlives its job.
@@ -129,6 +130,9 @@ class AsyncWorker:
 
     async def _run(self, signals: bool, *, until_idle: bool) -> None:
         loop = asyncio.get_running_loop()
+        if self._loop not in (None, loop):
+            self._stopping, self._out_of_time = _copy(self._stopping), _copy(self._out_of_time)
+        self._loop = loop
 
         def stop() -> None:
             loop.call_soon_threadsafe(self.stop)
@@ -354,3 +358,11 @@ class AsyncWorker:
 
     def _name(self, lease: Lease) -> str:
         return f"message {lease.message['partition_id']}:{lease.message['offset']} of {self._topic}"
+
+
+def _copy(event: asyncio.Event) -> asyncio.Event:
+    """Returns an event in the same state, which belongs to no loop yet."""
+    copy = asyncio.Event()
+    if event.is_set():
+        copy.set()
+    return copy

@@ -1,14 +1,16 @@
 """Conditions that pass, and must neither end a worker nor cost a job an attempt."""
 
 import asyncio
+import json
 import socket
 import time
 from contextlib import aclosing
 
+import duetdb
 import pytest
 from duetdb import AsyncClient, Client
-from harness import ASK, REPLY, URLS, answers, group
-from helpers import Response, one_attempt
+from harness import ASK, REPLY, URLS, WAIT, answers, group, until
+from helpers import Response, one_attempt, proxy
 from test_wake_ups import SECRET, signed
 
 FOREIGN = [
@@ -19,6 +21,66 @@ FOREIGN = [
     Response(200, "application/json", [b'{"messages": ["Back soon"], "results": []}']),
     Response(302, "text/html", []),
 ]
+
+
+def test_a_foreign_response_is_an_outage(root, alice, ns, caplog, monkeypatch):
+    monkeypatch.setattr("duetdb._transport.backoff", lambda _: 0)
+    for module in ["worker", "live", "cancels"]:
+        monkeypatch.setattr(f"duetdb._{module}.backoff", lambda _: 0)
+    monkeypatch.setattr("duetdb._cancels._PAUSE_SECONDS", 0)
+    # The foreign responses that the requests with these words still get.
+    due, claims, abandoned = {}, set(), set()
+
+    def node(path, body, forward):
+        words = next((it for it in due if it in path + body.decode() and due[it]), None)
+        if words == "/consume":
+            claims.add(json.loads(body)["claim_id"])
+        elif path.endswith("/consume"):
+            abandoned.update(json.loads(body)["abandoned_claims"])
+        return due[words].pop() if words else forward()
+
+    async def answer(job):
+        await asyncio.to_thread(alice.cancel, "questions", "a")
+        await asyncio.to_thread(until, lambda: job.cancelled)
+        job.write(REPLY, [f"attempt {job.attempt}"])
+
+    async def main(url):
+        async with AsyncClient(url, token="any", namespace=ns) as db:
+            due["/consume"] = FOREIGN[:1] * 2
+            for _ in range(2):
+                with pytest.raises(duetdb.Error, match="404"):
+                    await db.worker("questions", "agent", answer).run_until_idle()
+        claims.clear()
+        async with AsyncClient(url, namespace=ns) as db, asyncio.timeout(WAIT):
+            due["SELECT 1"] = FOREIGN[:1]
+            with pytest.raises(duetdb.Error, match="404"):
+                await db.sql("SELECT 1")
+            with pytest.raises(duetdb.NotFound):
+                await db.worker("missing", "agent", answer).run_until_idle()
+            assert caplog.messages == []
+
+            db.forget_token()
+            due.update((it, FOREIGN[:]) for it in ["/login", "/consume", "SHOW CANCELLED"])
+            await db.worker("questions", "agent", answer, lease_seconds=600).run_until_idle()
+            assert any("not from a node" in each for each in caplog.messages)
+
+            due.update((it, FOREIGN[:]) for it in ["/stream", "LIMIT 0"])
+            async with aclosing(db.follow("tokens")) as changes:
+                assert (await anext(changes)).kind == "ready"
+            assert sum("/stream responded with HTTP" in each for each in caplog.messages) == 1
+
+        async with AsyncClient([url, *URLS], namespace=ns) as db, asyncio.timeout(WAIT):
+            due["/stream"] = FOREIGN[:1] * 2
+            async with aclosing(db.follow("tokens")) as changes:
+                assert (await anext(changes)).kind == "ready"
+            # It has gone on to another node.
+            assert len(due.pop("/stream")) == 1
+
+    alice.sql(ASK, ["a"])
+    with proxy(node) as url:
+        asyncio.run(main(url))
+    assert (answers(alice), any(due.values())) == (["attempt 1"], False)
+    assert len(claims & abandoned) == len(FOREIGN)
 
 
 def test_a_client_outlives_its_event_loop(root, alice, ns, caplog):

@@ -133,7 +133,7 @@ class Api:
     ) -> dict[str, Decoder]:
         """Returns the decoder of each column of a table, for a stream or a worker."""
         query = statement(f"SELECT * FROM {qualified(table)} LIMIT 0")
-        request = self.request(query, {}, is_background=True, bearer=bearer)
+        request = self.request(query, {}, is_background=True, is_poll=not in_payload, bearer=bearer)
         schema = (await self.transport.json(request))["results"][0]["schema"]
         return self.decoders(schema, in_payload=in_payload)
 

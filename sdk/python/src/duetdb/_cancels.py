@@ -72,7 +72,7 @@ class Cancels:
         sql = f"""SHOW CANCELLED {qualified(self._topic)} GROUP {literal(self._group)}
                   WITH (after = $1, timeout_seconds = $2)"""
         query = statement(sql, [self._position, _POLL_SECONDS])
-        request = self._api.request(query, {}, is_background=True)
+        request = self._api.request(query, {}, is_background=True, is_poll=True)
         request.timeout, request.retry_for = _POLL_SECONDS + 3, 0
         rows = await self._api.result(request)
         now = time.monotonic()

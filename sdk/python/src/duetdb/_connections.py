@@ -26,12 +26,14 @@ class Connections:
         self.nodes = Nodes(urls, self.http)
         self.commits = Commits(attempt)
         self.starts = asyncio.Semaphore(_STARTS_MAX)
+        self.is_closed = False
         # A loop has no hook for its end, but it closes the asynchronous generators that have begun.
         self._lifetime = self._until_closed()
         with suppress(StopIteration):
             self._lifetime.asend(None).send(None)
 
     async def close(self) -> None:
+        self.is_closed = True
         self.nodes.close()
         await self.pool.close()
         await self.http.aclose()

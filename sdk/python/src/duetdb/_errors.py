@@ -23,6 +23,8 @@ class Error(Exception):
     constraint: str | None = None
     #: The seconds after which the node expects the request to succeed, if it has said so.
     retry_after: int | None = None
+    # True if the response did not come from a node.
+    _is_foreign = False
 
     def __init__(
         self,
@@ -185,8 +187,16 @@ def from_response(response: httpx.Response) -> Error:
                 error.retry_after = int(wait)
         return error
     except (ValueError, KeyError, TypeError):
-        status = response.status_code
-        message = f"{response.url} responded with HTTP {status}: {response.text[:200]!r}"
-        if status >= 500 or status == 429:
-            return Unavailable(message, retryable=True, maybe_applied=status >= 500)
-        return Error(message)
+        return foreign(response, response.text)
+
+
+def foreign(response: httpx.Response, text: str) -> Error:
+    """Returns the error for a response that no node has sent. `text` is its body or type."""
+    status = response.status_code
+    message = f"{response.url} responded with HTTP {status}: {text[:200]!r}"
+    if status >= 500 or status == 429:
+        error: Error = Unavailable(message, retryable=True, maybe_applied=status >= 500)
+    else:
+        error = Error(message)
+    error._is_foreign = True
+    return error

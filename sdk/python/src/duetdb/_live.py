@@ -55,7 +55,7 @@ async def follow(
     table = api.name(table)
     path = f"/v1/api/tables/{quote(table, safe='')}/stream"
     # All connections use one request, so that they have the same user.
-    request = Request("GET", path, {"params": _parameters(query)}, is_background=True)
+    request = Request("GET", path, {"params": _parameters(query)}, is_background=True, is_poll=True)
     request.timeout, request.stream_silence = 10, _SILENCE_SECONDS
     # A subscription outlives the span in which it begins.
     request.traceparent = None

@@ -99,7 +99,7 @@ class Polls:
             "abandoned_claims": abandoned,
         }
         request = Request("POST", "/v1/api/topics/consume", {"json": body}, is_background=True)
-        request.timeout, request.retry_for = _POLL_SECONDS + 3, 0
+        request.timeout, request.retry_for, request.is_poll = _POLL_SECONDS + 3, 0, True
         try:
             delivery = await self._api.transport.json(request)
         except BaseException as error:

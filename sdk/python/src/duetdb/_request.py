@@ -33,6 +33,8 @@ class Request:
     needs_token: bool = True
     #: True for workers and streams, to which a failure of the token function is an outage.
     is_background: bool = False
+    #: True for polls and subscriptions, to which a response that no node has sent is an outage.
+    is_poll: bool = False
     #: True for the tokens of answers, which must not wait behind other requests.
     is_urgent: bool = False
     #: The token that it was last sent with. If it begins with one, it keeps that token's user.

@@ -21,11 +21,13 @@ from ._errors import (
     PermissionDenied,
     Unavailable,
     WriteConflict,
+    foreign,
     from_response,
 )
 from ._json import loads
 from ._nodes import Interrupted, Node, WatchedStream
 from ._request import Request
+from ._responses import is_of_node
 from ._sockets import use_asyncio
 
 log = logging.getLogger("duetdb")
@@ -40,6 +42,7 @@ _TOKEN_CALL_SECONDS = 30
 _TOKEN_BACKGROUND_SECONDS = 10
 # The user of a client whose token function has no token after `forget_token`.
 _NOBODY: User = ("", "nobody")
+_LOGIN, _ME = "/v1/api/auth/login", "/v1/api/auth/me"
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
 _parsed_url = lru_cache(maxsize=128)(httpx.URL)
@@ -61,8 +64,12 @@ class Transport:
         retry_for: float,
         ssl: SSLContext | None,
     ) -> None:
-        #: True once any node has responded.
+        #: True once any URL has responded.
         self.has_connected = False
+        # True once a response has certainly come from a node, and not from a proxy.
+        self._has_met_node = False
+        # The paths of the polls whose foreign responses are in the log, until these polls succeed.
+        self._reported_paths: set[str] = set()
         self._timeout = timeout
         self._retry_for = retry_for
         self.credentials = Credentials(credentials, self._log_in)
@@ -87,7 +94,7 @@ class Transport:
     def _connections(self) -> Connections:
         """Those of the running loop. A serverless function may have a new loop for each call."""
         loop = asyncio.get_running_loop()
-        if loop not in self._by_loop:
+        if loop not in self._by_loop or self._by_loop[loop].is_closed:
             if self._is_closed:
                 raise RuntimeError("Cannot send a request, as the client has been closed.")
             new = Connections(self._urls, self._new_client, self._attempt)
@@ -146,7 +153,9 @@ class Transport:
             request.may_share = False
             outcome = failure or await attempt(node, request, left)
             if not isinstance(outcome, Error):
+                self._reported_paths.discard(request.path)
                 return outcome
+            outcome = self._as_outage(request, outcome, maybe_applied=not failure) or outcome
             request.is_in_doubt |= outcome.maybe_applied
             is_refused = isinstance(outcome, AuthenticationError) and not has_renewed
             # Only a call whose very first attempt is refused can go on as another user.
@@ -174,6 +183,15 @@ class Transport:
             if ends_pass:
                 await asyncio.sleep(backoff(failures // count - 1))
 
+    def _as_outage(self, request: Request, error: Error, *, maybe_applied: bool) -> Error | None:
+        """Returns an outage if a poll has got a foreign response, as during a deployment."""
+        if not (request.is_poll and error._is_foreign and self._has_met_node):
+            return None
+        if request.path not in self._reported_paths:
+            self._reported_paths.add(request.path)
+            log.warning("got a response that is not from a node, trying again: %s", error)
+        return Unavailable(str(error), "NO_RESPONSE", retryable=True, maybe_applied=maybe_applied)
+
     async def _bearer(self, request: Request, may_keep: bool) -> Bearer | None:
         """Returns the token for the next attempt, which can be one that the client has dropped."""
         if not request.needs_token:
@@ -184,6 +202,7 @@ class Transport:
         patience = max(self._timeout, _TOKEN_CALL_SECONDS)
         if request.is_background:
             patience = min(self._timeout, _TOKEN_BACKGROUND_SECONDS)
+        asked = self._connections.nodes.preferred
         try:
             bearer = await self.credentials.valid(patience, gives_up=request.is_background)
         except Error as error:
@@ -200,6 +219,10 @@ class Transport:
         elif isinstance(failure, TokenFailure) and not self._has_reported_token:
             self._has_reported_token = True
             log.warning("%s; trying again", failure)
+        if outage := self._as_outage(request, failure, maybe_applied=False):
+            # The login has not left that node.
+            self._connections.nodes.leave(asked)
+            failure = outage
         failure.maybe_applied = request.is_in_doubt
         raise failure
 
@@ -210,7 +233,7 @@ class Transport:
         if bearer is None:
             return None
         if bearer.user is None:
-            me = Request("GET", "/v1/api/auth/me", timeout=timeout, bearer=bearer)
+            me = Request("GET", _ME, timeout=timeout, bearer=bearer)
             outcome = await self._attempt(node, me, left)
             if isinstance(outcome, Error):
                 outcome.maybe_applied = False
@@ -278,7 +301,14 @@ class Transport:
         self.has_connected = True
         if not response.is_success:
             await response.aread()
-            return from_response(response)
+            error = from_response(response)
+            self._has_met_node |= not error._is_foreign
+            return error
+        if not self._has_met_node:
+            self._has_met_node = is_of_node(response)
+        elif (request.is_poll or request.path in (_LOGIN, _ME)) and not is_of_node(response):
+            await response.aclose()
+            return foreign(response, response.headers.get("Content-Type", ""))
         if is_stream:
             body = cast(httpx.AsyncByteStream, response.stream)
             response.stream = WatchedStream(body, self._connections.nodes, node)
@@ -286,7 +316,7 @@ class Transport:
 
     async def _log_in(self, user: str, password: str) -> str:
         login = {"json": {"user": user, "password": password}}
-        request = Request("POST", "/v1/api/auth/login", login, needs_token=False, traceparent=None)
+        request = Request("POST", _LOGIN, login, needs_token=False, traceparent=None)
         return str((await self.json(request))["access_token"])
 
 

@@ -1,4 +1,8 @@
+import asyncio
 import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import copy_context
 from subprocess import check_output
 
 from helpers import Awaited, dead_letters, one_attempt
@@ -93,3 +97,54 @@ def test_a_stream_of_chunks_fails_at_a_timeout_or_an_error(root, alice, ns, work
     work(answer)
     assert answers(alice) == ["aborted", "unfinished"]
     assert sorted(dead_letters(root)) == ["error", "failed", "mixed", "timeout"]
+
+
+def test_a_step_that_streams_again_stores_only_its_last_text(root, alice, work):
+    def rows(table):
+        return alice.sql(f"SELECT * FROM {table}")
+
+    async def stream(job, table, text, *, breaks=False):
+        def tokens():
+            yield text
+            if breaks:
+                until(lambda: any(text in row["text"] for row in rows(table)))
+                raise ConnectionError
+
+        async def in_a_thread():
+            source = tokens()
+            while token := await asyncio.to_thread(next, source, None):
+                yield token
+
+        return await job.stream(tokens() if isinstance(job, Awaited) else in_a_thread(), table)
+
+    async def step(job, name, function):
+        def blocking():
+            with ThreadPoolExecutor(1) as thread:
+                return thread.submit(copy_context().run, asyncio.run, function()).result()
+
+        return await job.step(name, blocking if isinstance(job, Awaited) else function)
+
+    async def answer(job):
+        async def refused():
+            await stream(job, table, "A bad answer.")
+            raise ValueError
+
+        async def model():
+            with suppress(ConnectionError):
+                await stream(job, table, "Half an ans", breaks=True)
+            return await stream(job, table, "The whole") + await stream(job, table, " answer.")
+
+        for table in ["tokens", "kept"]:
+            await stream(job, table, "Well. ")
+            with suppress(ValueError):
+                await step(job, "model", refused)
+            job.write(REPLY, [await step(job, "model", model)])
+
+    root.sql("CREATE USER TABLE kept (question TEXT, attempt TEXT, n INT PRIMARY KEY, text TEXT)")
+    alice.sql(ASK, ["a"])
+    work(answer)
+    assert answers(alice) == ["The whole answer."] * 2
+    kept = sorted((row["attempt"], row["n"], row["text"]) for row in rows("kept"))
+    texts = [text for attempt, _, text in kept if attempt == kept[-1][0]]
+    assert "".join(texts) == "Well. The whole answer."
+    until(lambda: shown(rows("tokens")) == "Well. The whole answer.")

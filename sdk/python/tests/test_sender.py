@@ -116,15 +116,16 @@ def test_a_transient_failure_is_repeated_with_the_same_rows(refusal):
     run(test, script(refusal, refusal, {}))
 
 
-def test_numbers_have_no_gap_after_a_refused_row():
+def test_another_attempt_begins_after_a_refused_row():
     async def test(node):
         job = node.job()
         await job.stream(at_once("a"), "a.t")
         with pytest.raises(duetdb.ConstraintViolation):
             await job.stream(at_once("refused"), "a.t")
-        await job.stream(at_once("b"), "a.t")
+        assert await job.stream(at_once("b"), "a.t") == "b"
         await job.stream(at_once("c"), "a.t", question="another")
-        assert node.rows() == [[(0, "a")], [(1, "refused")], [(1, "b")], [(0, "c")]]
+        assert node.rows() == [[(0, "a")], [(1, "refused")], [(0, "ab")], [(0, "c")]]
+        assert [writes[0]["rows"][0][1] for writes in node.appends[2:]] == ["of q.000001", "of q"]
 
     run(test, script({}, failure("CHECK_VIOLATION"), {}))
 

@@ -18,8 +18,9 @@ from ._sender import Sender
 from ._sources import read_async
 from ._sql import Params, Result, statement
 from ._steps import Signal, Steps
-from ._tokens import Numbers, Target, TokenWriter
-from ._values import File, Row, Upload, decode_row
+from ._tokens import Target, TokenWriter
+from ._transcript import Stream, Transcript
+from ._values import File, Row, Upload, decode_row, encode
 
 _WRITE = re.compile(r"\s*(insert|update|delete|merge|publish)\b", re.IGNORECASE)
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -101,7 +102,8 @@ class AsyncJob(Message):
         self._message = message
         self._lease = lease
         self._sender = sender
-        self._token_numbers: Numbers = {}
+        # The streams so far, by table and question.
+        self._transcripts: dict[tuple[str, str], Transcript] = {}
         self._steps = Steps(lease)
 
     @property
@@ -274,5 +276,8 @@ class AsyncJob(Message):
         columns = {} if columns is None else columns
         if not isinstance(columns, Mapping) or not all(isinstance(name, str) for name in columns):
             raise TypeError("columns must be a dict with a value for each name")
-        target = Target(self._lease.api.name(table), self._user_for(as_user), question, columns)
-        return self._sender.writer(self._lease, target, self._token_numbers)
+        table, user = self._lease.api.name(table), self._user_for(as_user)
+        key = (table, encode(question)[0].strip('"'))
+        transcript = self._transcripts.setdefault(key, Transcript(self._lease.id))
+        target = Target(table, user, question, columns, transcript)
+        return self._sender.writer(self._lease, target, Stream(self._steps.owner()))

@@ -6,8 +6,9 @@ import time
 from ._errors import from_body, is_transient
 from ._lease import Lease
 from ._request import Request
-from ._tokens import PAUSE_SECONDS, Numbers, Target, TokenWriter, Write
+from ._tokens import PAUSE_SECONDS, Target, TokenWriter, Write
 from ._tracing import untraced
+from ._transcript import Stream
 from ._transport import Transport
 
 _APPEND = "/v1/api/tables/append"
@@ -41,9 +42,9 @@ class Sender:
         self._epochs: set[str] = set()
         self._durable_until: dict[str, float] = {}
 
-    def writer(self, lease: Lease, target: Target, numbers: Numbers) -> TokenWriter:
+    def writer(self, lease: Lease, target: Target, stream: Stream) -> TokenWriter:
         """Returns a writer, whose rows are sent until the handler ends. Any thread can call it."""
-        writer = TokenWriter(lease, target, numbers, self._wake)
+        writer = TokenWriter(lease, target, stream, self._wake)
         writer.is_durable = time.monotonic() < self._durable_until.get(target.table, 0)
         self._writers.append(writer)
         return writer

@@ -132,14 +132,18 @@ class Steps:
 
     def writes(self) -> Writes:
         """Returns the writes of the caller's step, or those of the job outside of steps."""
-        caller = self._caller()
-        if caller is None and (self._running or self._containers):
+        if self._caller() is None and (self._running or self._containers):
             # A write that missed its step would be lost at the next wait or failure.
             raise RuntimeError(
                 "job.write was called in another thread while a step runs, so it is unknown "
                 "whether it belongs to the step; run the thread's function with "
                 "contextvars.copy_context().run"
             )
+        return self.owner()
+
+    def owner(self) -> Writes:
+        """Same as `writes`, but a thread without a context belongs to the handler."""
+        caller = self._caller()
         return caller.writes if caller else self._lease.writes
 
     @contextmanager
@@ -163,6 +167,9 @@ class Steps:
             outside = _current.set(_Caller(self._lease, step.writes, inner))
             try:
                 yield step
+            except BaseException:
+                step.writes.has_failed = True
+                raise
             finally:
                 if prefix:
                     self._free_names(prefix)
@@ -389,9 +396,7 @@ class Steps:
         # Released SDKs count the loser of a race as failed too.
         begun = [each for each in scope.lost if f"{each}/{name}" in self._earlier_names]
         prefix = "".join(f"{each}/" for each in (begun or scope.failed)[-1:]) or scope.prefix
-        caller = self._caller()
-        owner = caller.writes if caller else self._lease.writes
-        wait = Wait(self._take_name(prefix + name), options, self._order.round, owner)
+        wait = Wait(self._take_name(prefix + name), options, self._order.round, self.owner())
         try:
             await self._read()
             if wait.name in self._skipped:

@@ -2,16 +2,17 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextvars import copy_context
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from ._chunks import Chunks, not_a_token, to_cells, to_chunk
-from ._errors import Error, LeaseLost, Waiting, is_transient
+from ._errors import LeaseLost, Waiting, is_transient
 from ._json import dumps, join_surrogates, utf8
 from ._lease import Lease
 from ._parts import ChatMessage, ended
 from ._sql import identifier, qualified, statement
+from ._transcript import Stream, Transcript
 from ._values import encode
 
 #: The time in which tokens gather.
@@ -24,9 +25,6 @@ _WRITE_BYTES = 128 * 1024
 # A proxy may send each request to another node. A long answer must still reach its end.
 _REWINDS_MAX = 3
 
-#: The next `n` of a lease, by table and question.
-Numbers: TypeAlias = dict[tuple[str, str], int]
-
 
 class Target(NamedTuple):
     """Where the rows of an answer go."""
@@ -35,6 +33,7 @@ class Target(NamedTuple):
     user: str | None
     question: object
     columns: Mapping[str, object]
+    transcript: Transcript
 
 
 class Write(NamedTuple):
@@ -55,7 +54,7 @@ class TokenWriter:
     """
 
     def __init__(
-        self, lease: Lease, target: Target, numbers: Numbers, wake: Callable[[], None]
+        self, lease: Lease, target: Target, stream: Stream, wake: Callable[[], None]
     ) -> None:
         self.lease = lease
         self.table = target.table
@@ -66,13 +65,13 @@ class TokenWriter:
         self._wake = wake
         # Its commits belong to the trace of the stream's caller, also if the sender starts them.
         self._context = copy_context()
-        # The numbers belong to the lease, so that a second stream continues the first.
-        self._numbers = numbers
-        self._key = (target.table, encode(target.question)[0].strip('"'))
+        self._stream = stream
+        # A stream whose columns are invalid must not use up the start of an attempt.
+        question, further = _cells([target.question]), _cells(target.columns.values())
+        attempt, self._numbers, self._repeated = target.transcript.add(stream)
         self._names = ["question", "attempt", *target.columns, "n", "text"]
-        self._values = [target.question, lease.id, *target.columns.values()]
-        cells = ",".join(encode(value)[0] for value in self._values)
-        self._row_head = utf8(f"[{cells},", "the question or a column")
+        self._values = [target.question, attempt, *target.columns.values()]
+        self._row_head = b"[%b%b%b" % (question, _cells([attempt]), further)
         self._write_head = self._head()
         # Set if the tokens are chunks of the AI SDK instead of strings.
         self._chunks: Chunks | None = None
@@ -83,10 +82,10 @@ class TokenWriter:
         self._half = ""
         # The `n` of each row, with its text and, if the stream has any, its chunks.
         self._rows: list[tuple[int, list[str]]] = []
-        # The number of rows that the current node has accepted, and that any node has.
-        self._sent = self._accepted = 0
+        # The number of rows that the current node has accepted.
+        self._sent = 0
         self._rewinds = 0
-        self._has_ended = False
+        self._has_ended = self._has_returned = False
         self._is_over = asyncio.Event()
         self._error: Exception | Waiting | None = None
         self._next_commit_at = 0.0
@@ -137,13 +136,16 @@ class TokenWriter:
         await self.lease.during_handler(self._is_over.wait)
         if self._error:
             raise self._error
+        text = "".join(cells[0] for _, cells in self._rows)
+        self._stream.text, self._has_returned = text.removeprefix(self._repeated or ""), True
         if self._chunks:
             return ended(self._chunks.message) if is_cut_short else self._chunks.message
-        return "".join(cells[0] for _, cells in self._rows)
+        return self._stream.text
 
     def close(self) -> None:
-        """Drops the tokens that are in no row. Rows are still sent, so that `n` has no gap."""
+        """Drops the tokens that are in no row, and notes a stream that has not finished."""
         self._tokens.clear()
+        self._stream.has_failed = not self._has_returned
 
     @property
     def is_due(self) -> bool:
@@ -179,7 +181,6 @@ class TokenWriter:
     def accept(self, write: Write) -> None:
         """Notes that a node has the rows of a write."""
         self._is_in_memory = True
-        self._accepted = max(self._accepted, write.end)
         if write.start == self._sent:
             self._sent = write.end
         if self._sent == len(self._rows):
@@ -218,11 +219,15 @@ class TokenWriter:
             if not self._has_ended and "\ud800" <= text[-1] <= "\udbff":
                 text, self._half = text[:-1], text[-1]
             text = join_surrogates(text)
+        # The first row of another attempt replaces what readers show, even if it is empty.
+        restarts = self._repeated is not None and not self._rows
+        if restarts:
+            text = f"{self._repeated}{text}"
         columns = [text, lines] if self._chunks else [text]
-        for at in range(0, 0 if self._error else max(map(len, columns)), _ROW_CHARACTERS):
-            n = self._numbers.get(self._key, 0)
-            self._numbers[self._key] = n + 1
-            self._rows.append((n, [each[at : at + _ROW_CHARACTERS] for each in columns]))
+        length = 0 if self._error else max(int(restarts), *map(len, columns))
+        for at in range(0, length, _ROW_CHARACTERS):
+            cells = [each[at : at + _ROW_CHARACTERS] for each in columns]
+            self._rows.append((next(self._numbers), cells))
 
     def _advance(self) -> None:
         if self._task or self._error:
@@ -252,11 +257,6 @@ class TokenWriter:
         self._is_over.set()
         if isinstance(error, LeaseLost):
             self.lease.lose()
-        # The handler may go on with another stream, which takes the numbers of the refused rows.
-        refused = self._rows[self._accepted :]
-        is_certain = isinstance(error, Error) and not error.maybe_applied
-        if refused and is_certain and self._numbers[self._key] == refused[0][0] + len(refused):
-            self._numbers[self._key] = refused[0][0]
 
     async def _repeat(self) -> None:
         """Repeats a write in the sender's requests, for as long as any request of a handler."""
@@ -285,4 +285,8 @@ class TokenWriter:
                 n = next(self.lease.token_numbers) if is_ordinary else n
                 await self.lease.write(statement(sql, [*self._values, n, *cells], self._user))
                 self._sent += 1
-                self._accepted = max(self._accepted, self._sent)
+
+
+def _cells(values: Iterable[object]) -> bytes:
+    """Returns the JSON of each value, followed by a comma."""
+    return utf8("".join(f"{encode(value)[0]}," for value in values), "the question or a column")

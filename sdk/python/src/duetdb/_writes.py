@@ -32,6 +32,8 @@ class Writes:
     """The statements of a job, with copies of their files. Any thread can add one."""
 
     def __init__(self) -> None:
+        #: True once the step that they belong to has raised an exception.
+        self.has_failed = False
         self._lock = threading.Lock()
         self._all: list[tuple[Statement, Mapping[str, Upload]]] = []
         self._refusal: str | None = None

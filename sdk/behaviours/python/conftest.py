@@ -5,6 +5,7 @@ import pytest
 from helpers import Awaited, work_async
 from provider import started_provider
 
+from duetdb import Client
 from harness import group, until
 
 
@@ -23,7 +24,8 @@ def work(request, root, ns):
         def blocking(job):
             return asyncio.run(handler(Awaited(job)))
 
-        root.worker("questions", "agent", blocking, **options).run_until_idle()
+        with Client(namespace=ns) as db:
+            db.worker("questions", "agent", blocking, **options).run_until_idle()
 
     return in_threads if request.param == "threads" else partial(work_async, ns)
 

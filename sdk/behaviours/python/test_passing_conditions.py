@@ -10,7 +10,7 @@ import duetdb
 import pytest
 from duetdb import AsyncClient, Client
 from harness import ASK, REPLY, URLS, WAIT, answers, group, until
-from helpers import Response, one_attempt, proxy
+from helpers import Response, dead_letters, one_attempt, proxy
 from test_wake_ups import SECRET, signed
 
 FOREIGN = [
@@ -81,6 +81,63 @@ def test_a_foreign_response_is_an_outage(root, alice, ns, caplog, monkeypatch):
         asyncio.run(main(url))
     assert (answers(alice), any(due.values())) == (["attempt 1"], False)
     assert len(claims & abandoned) == len(FOREIGN)
+
+
+def test_a_full_family_costs_no_attempt(root, alice, ns, monkeypatch, work):
+    ages = {"old": 100, "older": 1000, "last": 3550, "expired": 3600}
+    is_full, delays, runs, markers = True, {}, [], []
+
+    def node(path, body, forward):
+        # Each commit then has a request of its own.
+        if path.endswith("/commits"):
+            return Response(404, "text/plain", [])
+        if path.endswith("/nack") and (nack := json.loads(body)).get("count_attempt") is False:
+            delays[runs[-1][0]] = nack["delay_ms"] / 1000
+        if b'"spawn:limit"' in body:
+            markers.append((runs[-1][0], json.loads(body)["statements"][-1]["params"][-1]))
+        reason = "SIZE_LIMIT"
+        if b'"SPAWN ' in body and is_full:
+            reason = reason if runs[-1][0] == "other" else "UNFINISHED_DESCENDANTS"
+        elif not (b'"spawn:limit"' in body and runs[-1][0] == "no room"):
+            return forward()
+        error = {"code": "VALUE_TOO_LARGE", "reason": reason, "message": "too many"}
+        error |= {"retryable": False, "maybe_applied": False}
+        refusal = json.dumps({"status": "error", "results": [], "error": error})
+        return Response(413, "application/json", [refusal.encode()])
+
+    async def answer(job):
+        if job.parent:
+            return job.write(REPLY, [job.parent.name])
+        runs.append((job.key, job.attempt))
+        if job.key in ages and job.key not in delays:
+            await job.step("spawn:limit", lambda: int(time.time()) - ages[job.key])
+            delays[job.key] = None
+            raise duetdb.RetryLater(0)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(job.spawn("page", "questions", "agent", None))
+        except ExceptionGroup as errors:
+            if job.key == "rejects":
+                raise duetdb.Reject from errors
+            raise
+
+    one_attempt(root, ns)
+    hopeless = ["expired", "no room", "other", "rejects"]
+    alice.batch((ASK, [key]) for key in ["old", "older", "last", *hopeless])
+    with proxy(node) as url, monkeypatch.context() as patch:
+        patch.setenv("DUET_URL", url)
+        until(lambda: work(answer, concurrency=1) or len(runs) >= 11)
+        alice.sql(ASK, ["new"])
+        work(answer, concurrency=1)
+        assert 1 <= delays["new"] < WAIT / 4
+        is_full = False
+        until(lambda: work(answer, concurrency=1) or "page" in answers(alice))
+    assert 25 <= delays["old"] < 25 + WAIT / 4
+    assert (delays["older"], 0 < delays["last"] <= 50) == (60, True)
+    assert sorted(key for key, _ in markers) == sorted([*ages, "no room", "new"])
+    assert abs(int(dict(markers)["new"]) - time.time()) < WAIT
+    assert {attempt for _, attempt in runs} == {1}
+    assert sorted(dead_letters(root)) == hopeless
 
 
 def test_a_client_outlives_its_event_loop(root, alice, ns, caplog):

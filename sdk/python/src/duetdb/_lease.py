@@ -332,10 +332,17 @@ class Lease:
         is_last = self.message["deliveries"] >= _attempts_max(options)
         return is_last or self._is_hopeless(reason, options)
 
+    def fatal_causes(self, reason: BaseException) -> list[BaseException]:
+        """Returns the causes of a failure after which every group gives the message up."""
+        return [
+            cause
+            for cause in causes(reason)
+            if isinstance(cause, ChildFailed) or any(cause is each for each in self.fatal)
+        ]
+
     def _is_hopeless(self, reason: BaseException, options: Mapping[str, object]) -> bool:
-        for cause in causes(reason):
-            if isinstance(cause, ChildFailed) or any(cause is each for each in self.fatal):
-                return True
+        if self.fatal_causes(reason):
+            return True
         is_incurable = any(cause is each for cause in causes(reason) for each in self.incurable)
         # A group that never gives a message up keeps it until the handler is repaired.
         return is_incurable and _attempts_max(options) < math.inf

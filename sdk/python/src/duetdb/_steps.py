@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import math
 import threading
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -14,7 +15,7 @@ from typing import Any, NamedTuple
 
 from ._calls import Call, Wait
 from ._children import Child, results_of
-from ._errors import Cancelled, Error, LeaseLost, RetryLater, WaitTimeout
+from ._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, WaitTimeout
 from ._handlers import HANDLER_RETURNED
 from ._json import dumps, json_text, loads, utf8
 from ._lease import Lease, log
@@ -26,6 +27,11 @@ from ._writes import Writes
 RESULT_MAX_BYTES = 1024 * 1024
 # The steps of a failed handler have this long to commit. One may wait for the code that has failed.
 _FINISH_SECONDS = 60
+# The step with the time at which a job has first met the limit on unfinished descendants.
+_FULL_SINCE = "spawn:limit"
+# After this time such a job is given up, because its descendants may all be waiting parents.
+_FULL_MAX_SECONDS = 3600
+_FULL_DELAY_MAX_SECONDS = 60
 
 
 class _Scope(NamedTuple):
@@ -309,6 +315,35 @@ class Steps:
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the children of {record['name']!r} did not end in time")
         return results_of(names, record)
+
+    async def postponed(self, error: Exception) -> RetryLater | None:
+        """Returns what replaces an uncaught error, if the job is to wait for room in its family."""
+        if isinstance(error, Reject | RetryLater) or self._lease.is_interrupted:
+            return None
+        reasons = {getattr(each, "reason", None) for each in self._lease.fatal_causes(error)}
+        if reasons != {"UNFINISHED_DESCENDANTS"}:
+            return None
+        since = await self._full_since()
+        if since is None or (seconds := time.time() - since) >= _FULL_MAX_SECONDS:
+            return None
+        delay = min(max(seconds / 4, 1), _FULL_DELAY_MAX_SECONDS, _FULL_MAX_SECONDS - seconds)
+        return RetryLater(delay)
+
+    async def _full_since(self) -> float | None:
+        """Returns the stored time, or None if the job has no room for another step."""
+        async with self._order.requests:
+            if _FULL_SINCE not in self._stored:
+                step, now = Step(_FULL_SINCE, Writes(), False), str(int(time.time()))
+                commit = partial(self._lease.commit_step, step.name, now, step.writes)
+                try:
+                    stored = await self._commit(step, now, commit)
+                except Error as error:
+                    if _exceeds_limit(error):
+                        return None
+                    raise
+                self._stored[step.name] = {"state": "done", "result": stored}
+        since = self.result_of(_FULL_SINCE)
+        return since if isinstance(since, int | float) else None
 
     def set_result(self, result: object) -> None:
         """Lets the acknowledgement of a child give this result to its parent."""

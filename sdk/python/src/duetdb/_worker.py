@@ -307,9 +307,11 @@ class AsyncWorker:
             check_result(result, "await it", has_written=not writes.is_empty)
             if job._message.parent:
                 steps.set_result(result)
-        except Exception:
+        except Exception as error:
             if not writes.is_closed:
                 await steps.finish_running()
+            if later := await steps.postponed(error):
+                raise later from error
             if not steps.has_stopped:
                 raise
         if steps.has_stopped:

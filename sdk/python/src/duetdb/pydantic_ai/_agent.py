@@ -94,7 +94,7 @@ def chat_agent(
         except Cancelled:
             answer.finish(is_stopped=True)
         except Exception as error:
-            reason = _reason(error)
+            reason = await job._steps.postponed(error) or _reason(error)
             if await job._lease.gives_up(reason):
                 await answer.fail(on_error(error) or "An error occurred.")
             if reason is error:

@@ -238,6 +238,8 @@ class ToolSteps:
         except Exception as error:
             if is_transient(error):
                 raise
+            if later := await job._steps.postponed(error):
+                raise later from error
             return self._failure(call, error)
         finally:
             _current.reset(outside)

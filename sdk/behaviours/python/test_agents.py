@@ -7,10 +7,10 @@ from unittest.mock import patch
 
 import pytest
 from agent_model import TABLES, local_model
-from helpers import dead_letters
+from helpers import dead_letters, one_attempt
 from pydantic_ai import Agent, ApprovalRequired, ModelRetry, RunContext, Tool
 
-from duetdb import AsyncClient, Json, Upload
+from duetdb import AsyncClient, Error, Json, Upload
 from duetdb.pydantic_ai import chat_agent, tool_call
 from harness import ROOT, WAIT, group, until
 
@@ -94,6 +94,24 @@ def test_the_agent_of_the_manual_runs_only_approved_tools(alice, ns, llm, serve)
     ask(alice, "Hello")
     serve(handler(worker + own_loop))
     assert answer(alice)["body"] == "You said: Hello"
+
+
+def test_a_tool_races_and_outlasts_a_full_family(root, alice, ns, serve):
+    async def research():
+        job = tool_call().job
+        child = await job.spawn("page", "dead", "g", None)
+        return (await job.race("end", {"done": {"children": [child]}, "now": {"seconds": 0}})).name
+
+    full = Error("too many", "VALUE_TOO_LARGE")
+    full.reason = "UNFINISHED_DESCENDANTS"
+    one_attempt(root, ns)
+    root.sql(f"CREATE CONSUMER GROUP 'g' ON {ns}.dead WITH (max_deliveries = 1)")
+    ask(alice, script([["research", {}]], "Done."))
+    with patch("duetdb._lease.Lease.spawn", side_effect=full):
+        serve(with_tools(research))
+    assert (calls(alice, "state"), answer(alice)["error"]) == (["input-available"], None)
+    until(lambda: serve(with_tools(research)) or answer(alice)["body"] == "Done.")
+    assert calls(alice, "output") == ["now"]
 
 
 def test_a_tool_has_its_own_steps_and_waits(alice, serve, caplog):

@@ -6,12 +6,13 @@ import socket
 import time
 from contextlib import aclosing
 
-import duetdb
 import pytest
-from duetdb import AsyncClient, Client
-from harness import ASK, REPLY, URLS, WAIT, answers, group, until
 from helpers import Response, dead_letters, one_attempt, proxy
 from test_wake_ups import SECRET, signed
+
+import duetdb
+from duetdb import AsyncClient, Client
+from harness import ASK, REPLY, URLS, WAIT, answers, group, until
 
 FOREIGN = [
     Response(404, "text/plain", [b"404 page not found"]),

@@ -25,6 +25,7 @@ from ._json import Json
 from ._live import Change
 from ._notify import JobStatus
 from ._parts import ChatMessage, text_of
+from ._race import RaceMember, Winner
 from ._sql import Result
 from ._steps import Signal
 from ._sync import Client, Job, Transaction, WakeHandler, Worker
@@ -57,6 +58,7 @@ __all__ = [
     "NotFound",
     "Parent",
     "PermissionDenied",
+    "RaceMember",
     "Reject",
     "Result",
     "RetryLater",
@@ -68,6 +70,7 @@ __all__ = [
     "Upload",
     "WaitTimeout",
     "WakeHandler",
+    "Winner",
     "Worker",
     "WriteConflict",
     "text_of",

@@ -2,8 +2,12 @@
 
 import asyncio
 from collections.abc import Mapping
+from typing import TypeAlias
 
 from ._writes import Writes
+
+#: The options of the statement WAIT, by the names of the records.
+Options: TypeAlias = Mapping[str, Mapping[str, object]]
 
 
 def is_racing(task: asyncio.Task[object] | None) -> bool:
@@ -15,10 +19,10 @@ def is_racing(task: asyncio.Task[object] | None) -> bool:
 
 
 class Call:
-    """A call of the current task, by the name of its record."""
+    """A call of the current task, by the name of its record. A race has several."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
+    def __init__(self, *names: str) -> None:
+        self.names = names
         #: Set when the call is to return its result, or to raise `error`.
         self.ended = asyncio.Event()
         self.error: BaseException | None = None
@@ -35,10 +39,11 @@ class Call:
 
 
 class Wait(Call):
-    """A wait or a sleep. `owner` has the writes of the handler or the tool that has called it."""
+    """A wait, a sleep or a race. `owner` has the writes of its caller, the handler or a tool."""
 
-    def __init__(self, name: str, options: Mapping[str, object], round: int, owner: Writes) -> None:
-        super().__init__(name)
+    def __init__(self, name: str, options: Options, round: int, owner: Writes) -> None:
+        super().__init__(*options)
+        self.name = name
         self.options = options
         #: The number of results that the handler had got before this call.
         self.round = round

@@ -14,6 +14,7 @@ from ._chunks import Chunk, Unset
 from ._lease import Lease
 from ._options import check_values
 from ._parts import ChatMessage
+from ._race import RaceMember, Winner
 from ._sender import Sender
 from ._sources import read_async
 from ._sql import Params, Result, statement
@@ -178,6 +179,15 @@ class AsyncJob(Message):
         `timeout` seconds. The others then go on, and can be joined again.
         """
         return await self._steps.join(names_of(children), timeout)
+
+    async def race(self, name: str, members: Mapping[str, RaceMember]) -> Winner:
+        """Waits as `wait_for` does, and returns the name and the value of the first member to end.
+
+        A member is `{"signal": name}`, `{"seconds": n}` or `{"children": children}`. Its value is
+        that of `wait_for_signal`, `sleep` or `join`, which can raise ChildFailed. Later runs get
+        the same winner, and the losers use no signal.
+        """
+        return await self._steps.race(name, members)
 
     def _user_for(self, as_user: object) -> str | None:
         if isinstance(as_user, str):

@@ -55,9 +55,14 @@ class Order:
         return not self._pending
 
     def open_wait(self, name: str | None) -> Wait | None:
-        """Returns the pending wait of this name, unless it has lost."""
-        waits = (each for each in self._pending if isinstance(each, Wait) and each.name == name)
+        """Returns the pending wait with this record, unless it has lost."""
+        waits = (each for each in self._pending if isinstance(each, Wait) and name in each.names)
         return next((each for each in waits if not each.has_lost()), None)
+
+    def winner(self, call: Call) -> str | None:
+        """Returns the name of the call's record that has finished first, if any has."""
+        finished = [name for name in call.names if name in self._positions]
+        return min(finished, key=self._positions.__getitem__, default=None)
 
     def extend(self, names: Iterable[str]) -> None:
         """Notes that these records have finished after all known ones."""
@@ -86,8 +91,8 @@ class Order:
             waits = [each for each in calls if isinstance(each, Wait)]
             are_left = all(each.is_left() for each in waits) and not self._lease.is_interrupted
             is_held = are_left and time.monotonic() < self._result_at + _LEFT_SECONDS
-            if finished := [each for each in calls if each.name in self._positions]:
-                await self._return(min(finished, key=lambda each: self._positions[each.name]))
+            if finished := [each for each in calls if self.winner(each) is not None]:
+                await self._return(min(finished, key=self._position))
             elif waits and not (is_held or self._is_busy()):
                 if are_left:
                     log.warning(
@@ -99,6 +104,9 @@ class Order:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_LOSER_POLL_SECONDS if has_losers else None):
                         await self.changed.wait()
+
+    def _position(self, call: Call) -> int:
+        return min(self._positions[name] for name in call.names if name in self._positions)
 
     async def _return(self, call: Call) -> None:
         self.round += 1

@@ -18,7 +18,7 @@ def is_of_node(response: httpx.Response) -> bool:
         match route, loads(response.content.decode()):
             case (
                 ("sql", {"results": [{"row_count": int()} | {"schema": list()}, *_]})
-                | ("consume", {"messages": []} | {"messages": [dict()], "lease_id": str()})
+                | ("consume", {"messages": []} | {"messages": list(), "lease_id": str()})
                 | ("login", {"access_token": str()})
                 | ("me", {"user": {"id": str()}})
             ):

@@ -5,21 +5,22 @@ import inspect
 import math
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import count
 from numbers import Real
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
-from ._calls import Call, Wait
-from ._children import Child, results_of
+from ._calls import Call, Options, Wait
+from ._children import Child, names_of, results_of
 from ._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, WaitTimeout
 from ._handlers import HANDLER_RETURNED
 from ._json import dumps, json_text, loads, utf8
 from ._lease import Lease, log
 from ._order import Order
+from ._race import RaceMember, Winner, call_of, checked
 from ._values import Row
 from ._writes import Writes
 
@@ -32,6 +33,7 @@ _FULL_SINCE = "spawn:limit"
 # After this time such a job is given up, because its descendants may all be waiting parents.
 _FULL_MAX_SECONDS = 3600
 _FULL_DELAY_MAX_SECONDS = 60
+_WAIT_ENDS = ("signalled", "joined", "timed_out")
 
 
 class _Scope(NamedTuple):
@@ -249,9 +251,9 @@ class Steps:
         async with self._order.requests:
             if self._woken_by:
                 await self._send_waits([wait])
-        if wait.name in self._stored:
+        if self._order.winner(wait):
             # The handler reacts to its result first, and may end.
-            await self._order.turn(Call(wait.name))
+            await self._order.turn(Call(*wait.names))
             self._check_handler()
 
     async def _read(self) -> None:
@@ -265,16 +267,19 @@ class Steps:
 
     def _note_earlier(self, records: dict[str, Row]) -> None:
         self._earlier_names = set(records)
+        ended = {call_of(name) for name, each in records.items() if each["state"] in _WAIT_ENDS}
+        unfinished = set()
         for name, record in records.items():
-            if record["state"] == "waiting":
+            if record["state"] != "waiting":
+                self._stored[name] = record
+            elif call_of(name) not in ended:
                 self._skipped.append(name)
-                continue
-            self._stored[name] = record
-            if record["state"] != "done":
+                unfinished.add(call_of(name))
+            if record["state"] in _WAIT_ENDS:
                 # The waits before a finished one may have lost against it.
                 self._skipped.clear()
-        if self._skipped and sum(each["state"] == "waiting" for each in records.values()) == 1:
-            [self._woken_by] = self._skipped
+        if self._skipped and len(unfinished) == 1:
+            self._woken_by = self._skipped[0]
         self._order.extend(self._stored)
 
     async def store(self, step: Step, result: object) -> Any:
@@ -307,11 +312,11 @@ class Steps:
 
     async def join(self, names: list[str], timeout: float | None) -> list[Any]:
         """Returns the results of children, or raises ChildFailed, WaitTimeout or Waiting."""
-        options = {"children": dumps(list(dict.fromkeys(names))), **_deadline(timeout)}
+        options = _children(names) | _deadline(timeout)
         if not names:
             return []
         with self._fatal_limits():
-            record = await self._wait("join", options)
+            _, record = await self._wait("join", {"": options})
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the children of {record['name']!r} did not end in time")
         return results_of(names, record)
@@ -397,14 +402,30 @@ class Steps:
     async def signal(self, name: str, timeout: float | None) -> Signal:
         """Returns the next signal of this name, or raises WaitTimeout or Waiting."""
         _check_name(name)
-        record = await self._wait(f"wait:{name}", {"signal": name, **_deadline(timeout)})
+        _, record = await self._wait(f"wait:{name}", {"": {"signal": name, **_deadline(timeout)}})
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the signal {name!r} did not arrive in time")
         return Signal(record["result"], record["sender"])
 
     async def sleep(self, seconds: float) -> None:
         """Returns if the sleep is over, and otherwise raises Waiting."""
-        await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)})
+        await self._wait("sleep", {"": {"timeout_ms": _milliseconds("seconds", seconds)}})
+
+    async def race(self, name: str, members: Mapping[str, RaceMember]) -> Winner:
+        """Returns the member that has finished first, or raises ChildFailed or Waiting."""
+        _check_name(name)
+        members = checked(members)
+        waits = {f"/{each}": _options(member) for each, member in members.items()}
+        has_children = any("children" in each for each in members.values())
+        with self._fatal_limits() if has_children else nullcontext():
+            suffix, record = await self._wait(f"race:{name}", waits)
+        winner = suffix.removeprefix("/")
+        match members[winner]:
+            case {"signal": _}:
+                return Winner(winner, Signal(record["result"], record["sender"]))
+            case {"children": _}:
+                return Winner(winner, results_of(names_of(members[winner]["children"]), record))
+        return Winner(winner, None)
 
     def _warn_if_shared(self, name: str) -> None:
         thread = threading.get_ident()
@@ -425,21 +446,31 @@ class Steps:
         with self._names_lock:
             self._names -= {each for each in self._names.copy() if each.startswith(prefix)}
 
-    async def _wait(self, name: str, options: dict[str, object]) -> Row:
+    async def _wait(self, name: str, members: Options) -> tuple[str, Row]:
+        """Returns the member that has finished first, with its record.
+
+        Each member is stored under the name of the wait followed by its own, which can be empty.
+        """
         scope = self._scope(name)
         # A run in which the failed step succeeds may skip this wait.
         # Released SDKs count the loser of a race as failed too.
-        begun = [each for each in scope.lost if f"{each}/{name}" in self._earlier_names]
+        begun = [
+            each
+            for each in scope.lost
+            if any(f"{each}/{name}{suffix}" in self._earlier_names for suffix in members)
+        ]
         prefix = "".join(f"{each}/" for each in (begun or scope.failed)[-1:]) or scope.prefix
-        wait = Wait(self._take_name(prefix + name), options, self._order.round, self.owner())
+        name = self._take_name(prefix + name)
+        options = {name + suffix: each for suffix, each in members.items()}
+        wait = Wait(name, options, self._order.round, self.owner())
         try:
             await self._read()
-            if wait.name in self._skipped:
-                self._skipped.remove(wait.name)
-            if wait.name not in self._stored:
-                self._check_not_cancelled(wait.name)
+            self._skipped = [each for each in self._skipped if each not in options]
+            if self._order.winner(wait) is None:
+                self._check_not_cancelled(name)
             await self._order.turn(wait)
-            return self._stored[wait.name]
+            winner = cast(str, self._order.winner(wait))
+            return winner.removeprefix(name), self._stored[winner]
         except BaseException as error:
             # The loser of a race keeps its name, or the next wait would get its deadline.
             if not (isinstance(error, asyncio.CancelledError) and wait.round < self._order.round):
@@ -455,7 +486,8 @@ class Steps:
         # A skipped wait uses up its signal, which a later one would get. It keeps its stored
         # signal and deadline, whatever the options are.
         skipped = {name: {"timeout_ms": 0} for name in self._skipped}
-        record = await self._lease.wait(skipped | {each.name: each.options for each in waits})
+        listed = {name: options for each in waits for name, options in each.options.items()}
+        record = await self._lease.wait({**skipped, **listed})
         self._woken_by = None
         if record["name"] in skipped:
             self._skipped.clear()
@@ -538,6 +570,17 @@ def _result_text(name: str, result: object) -> str:
 
 def _exceeds_limit(error: Error) -> bool:
     return error.code == "VALUE_TOO_LARGE" and error.reason != "USER_MAX_BYTES"
+
+
+def _options(member: RaceMember) -> Mapping[str, object]:
+    """Returns the options of the wait for a member of a race."""
+    if "children" in member:
+        return _children(names_of(member["children"]))
+    return member if "signal" in member else _deadline(member["seconds"])
+
+
+def _children(names: list[str]) -> dict[str, object]:
+    return {"children": dumps(list(dict.fromkeys(names)))}
 
 
 def _deadline(timeout: float | None) -> dict[str, object]:

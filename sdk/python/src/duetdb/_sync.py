@@ -24,6 +24,7 @@ from ._live import Change, Query
 from ._loop import background, in_thread, wait
 from ._notify import JobStatus, Key
 from ._parts import ChatMessage
+from ._race import RaceMember, Winner
 from ._signals import stop_at_signals
 from ._sources import read_blocking
 from ._sql import Params, Result
@@ -147,6 +148,15 @@ class Job(Message):
         `timeout` seconds. The others then go on, and can be joined again.
         """
         return wait(self._steps.join(names_of(children), timeout))
+
+    def race(self, name: str, members: Mapping[str, RaceMember]) -> Winner:
+        """Waits as `wait_for` does, and returns the name and the value of the first member to end.
+
+        A member is `{"signal": name}`, `{"seconds": n}` or `{"children": children}`. Its value is
+        that of `wait_for_signal`, `sleep` or `join`, which can raise ChildFailed. Later runs get
+        the same winner, and the losers use no signal.
+        """
+        return wait(self._steps.race(name, members))
 
     def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.

@@ -6,7 +6,7 @@ import { after, describe, test } from "node:test";
 
 import { tool } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
-import { Reject } from "duetdb";
+import { Client, Reject } from "duetdb";
 import { chatAgent, DuetChatTransport, waitForApprovals } from "duetdb/ai";
 import { z } from "zod";
 
@@ -21,7 +21,7 @@ import {
   tables,
   todos,
 } from "./agents.js";
-import { ask, drain, group, proxy, setUp, TASKS, until, work } from "./support.js";
+import { ask, drain, group, proxy, refuseSpawn, setUp, TASKS, until, work } from "./support.js";
 
 const { url, control, stop } = await startProvider();
 const model = modelAt(url);
@@ -80,13 +80,13 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
   });
 
   test("a_tool_has_its_own_steps_and_waits", async (t) => {
-    const keys = [];
+    const [keys, seat] = [[], { late: { seconds: 600 }, free: { signal: "seat" } }];
     async function execute({ at }, { context: { job, idempotencyKey } }) {
       keys.push(idempotencyKey);
       await job.step("reserve", () => job.write(ADD, [`reserved ${at.getUTCFullYear()}`]));
       // This failure must not change the name of any wait outside of this call.
       await job.step("optional", assert.fail).catch(String);
-      job.write(ADD, [await Promise.race([job.sleep(600), job.waitFor("seat")])]);
+      job.write(ADD, [await job.race("seat", seat).then(({ value }) => value.value)]);
       return (await job.query("SELECT 1::bigint AS n")).rows;
     }
     const inputSchema = z.object({ at: z.string().transform((text) => new Date(text)) });
@@ -104,6 +104,24 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       [0, 0, 2, 2],
     );
     assert.deepEqual(chat.lastMessage.parts[1].output, [{ n: "1" }]);
+  });
+
+  test("a_full_family_costs_no_attempt (in a tool)", async (t) => {
+    const { root, ns, alice } = await setUp(0, { policies: true });
+    await root.sql(TASKS);
+    const attempts = [];
+    const full = await proxy(t, ({ body, response }) => {
+      if (attempts.length === 1 && body.includes("SPAWN")) refuseSpawn(response);
+    });
+    const research = anyInput((_, { context: { job } }) => {
+      attempts.push(job.attempt);
+      return job.spawn("research", "tasks", "agent", {});
+    });
+    const db = new Client(full.url, { namespace: ns });
+    work(t, db, chatAgent({ tables, model, tools: { research } }));
+    const { chat } = await load(alice);
+    await chat.sendMessage({ text: script({ calls: [["research", {}]] }, DONE) });
+    assert.deepEqual([...attempts, ...outline(chat)], [1, 1, "output-available", "Done"]);
   });
 
   test("a_tool_has_its_own_steps_and_waits (and children)", async (t) => {

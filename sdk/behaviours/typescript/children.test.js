@@ -14,6 +14,7 @@ import {
   gate,
   group,
   proxy,
+  refuseSpawn,
   REPLY,
   setUp,
   TASKS,
@@ -188,6 +189,45 @@ describe("children", { concurrency: 3, timeout: 90_000 }, () => {
     const sql =
       "SELECT * FROM system.pending_messages WHERE topic_id = $1 AND state <> 'cancelled'";
     assert.deepEqual((await root.sql(sql, [`${ns}.tasks`])).rows, []);
+  });
+
+  test("a_full_family_costs_no_attempt", async (t) => {
+    const { root, ns } = await asked("new");
+    const [nacks, markers, attempts] = [[], [], []];
+    let isFull = true;
+    const { url } = await proxy(t, ({ url: path, body, response }) => {
+      if (path.endsWith("/nack")) nacks.push(JSON.parse(body));
+      if (body.includes("spawn:limit")) markers.push(JSON.parse(body).statements[0].params[2]);
+      if (isFull && body.includes("SPAWN")) refuseSpawn(response);
+    });
+    const db = new Client(url, { namespace: ns });
+    const time = () => Math.floor(Date.now() / 1000);
+    async function parent(job) {
+      attempts.push(job.attempt);
+      if (job.key !== "new") await job.step("spawn:limit", () => time() - Number(job.key));
+      await spawnAll(job, 0, 1);
+    }
+    assert.deepEqual([await drain(db, parent), markers.length], [[], 1]);
+    assert.deepEqual([nacks[0].delay_ms, nacks[0].count_attempt], [1000, false]);
+    assert(Math.abs(time() - JSON.parse(markers[0])) < 90);
+    isFull = false;
+    assert.deepEqual([await finish(db, ns, parent), new Set(attempts)], [[], new Set([1])]);
+    const names = [];
+    await runTasks(root, (job) => names.push(job.parent.name));
+    assert.deepEqual(names.sort(), ["task", "task#2"]);
+
+    // The keys are the ages of the step. The clock goes on meanwhile.
+    isFull = true;
+    const delays = { 100: [25, 30], 2000: [60, 60], 3570: [10, 30] };
+    for (const [age, [least, most]] of Object.entries(delays)) {
+      await ask(root, age);
+      assert.deepEqual(await drain(db, parent), []);
+      const seconds = nacks.at(-1).delay_ms / 1000;
+      assert(least <= seconds && seconds <= most, `${seconds} s at the age ${age}`);
+    }
+    await ask(root, "3600");
+    const [error] = await drain(db, parent);
+    assert.deepEqual([error.reason, nacks.at(-1).reject], ["UNFINISHED_DESCENDANTS", true]);
   });
 
   test("only_the_result_of_a_child_is_serialised", async () => {

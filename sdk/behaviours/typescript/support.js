@@ -65,6 +65,13 @@ export function signed(secret, topic, { group = "agent", ageSeconds = 0 } = {}) 
   return { method: "POST", headers, body };
 }
 
+/** Responds as a node does to a SPAWN beyond the limit on unfinished descendants. */
+export function refuseSpawn(response) {
+  const limit = { code: "VALUE_TOO_LARGE", reason: "UNFINISHED_DESCENDANTS", message: "full" };
+  const error = { ...limit, retryable: false, maybe_applied: false };
+  response.writeHead(413).end(JSON.stringify({ status: "error", results: [], error }));
+}
+
 /** Subscribes until the test ends. `states` has every published state. */
 export function watch(t, live) {
   const states = [];

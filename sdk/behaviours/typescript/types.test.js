@@ -46,7 +46,7 @@ async function arriving(namespace, vectors) {
 }
 
 const program = (prefix) => String.raw`
-import type { Client, FileCell, Job } from "duetdb";
+import type { Client, FileCell, Job, Signal } from "duetdb";
 import type * as numbers from "./numbers.mjs";
 import type * as strings from "./strings.mjs";
 import type * as all from "./all.mjs";
@@ -63,6 +63,15 @@ export const exact: 1[] = [] as [
   Same<Every["mood"], "ok" | 'it\'s "so" \\ */' | "two\nlines\u2028 😀" | null>,
   Same<keyof all.${prefix}OddNamesRow2, "other">,
 ][number][];
+
+export async function race(job: Job): Promise<[Signal?, undefined?, unknown[]?]> {
+  const children = [{ name: "a" }];
+  const members = { ok: { signal: "ok" }, late: { seconds: 1 }, done: { children } };
+  // @ts-expect-error A member describes a wait.
+  await job.race("r", { late: job.sleep(1) });
+  const { name, value } = await job.race("r", members);
+  return name === "ok" ? [value] : name === "late" ? [undefined, value] : [, , value];
+}
 
 export async function read(db: Client): Promise<Every[]> {
   db.worker("changes", "group", (job: Job<Every>) => job.write("", [job.row.amount + 1n]));

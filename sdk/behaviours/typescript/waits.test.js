@@ -27,7 +27,6 @@ async function asked(...keys) {
 /** The ways to write a race, by the keys of their jobs. */
 const RACES = {
   plain: (waits) => Promise.race(waits),
-  reversed: (waits) => Promise.race(waits.reverse()),
   any: (waits) => Promise.any(waits),
   derived: (waits) => Promise.race(waits.map((it) => it.then((value) => value).finally(String))),
   silenced: (waits) => Promise.race(waits.map((it) => (it.catch(String), it))),

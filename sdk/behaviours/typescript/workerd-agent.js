@@ -12,6 +12,15 @@ async function lookup(_, { context: { job } }) {
   return job.join(await Promise.all(["north", "south"].map(spawn)));
 }
 
+/** The second run finds a signal for the loser of the first. */
+async function race(job) {
+  const { name } = await job.race("first", { ok: { signal: "ok" }, late: { seconds: 0 } });
+  const { value } = await job.race("second", { go: { signal: "go" }, late: { seconds: 600 } });
+  job.write("INSERT INTO todos (title) VALUES ($1)", [
+    [name, value.value, await job.waitFor("ok")].join(),
+  ]);
+}
+
 function pay({ item }, { context: { job } }) {
   job.write("INSERT INTO todos (title) VALUES ($1)", [item]);
 }
@@ -24,9 +33,10 @@ function routesOf({ urls, client, modelUrl, secret }) {
     tools: { lookup: { inputSchema, execute: lookup }, pay: { inputSchema, execute: pay } },
     toolApproval: { pay: "user-approval" },
   });
+  const choose = (job) => (job.key === "race" ? race(job) : answer(job));
   const ask = (job) => `${job.row.shop} from ${navigator.userAgent}`;
   return {
-    "/questions": db.wakeHandler("questions", "agent", answer, { secret }),
+    "/questions": db.wakeHandler("questions", "agent", choose, { secret }),
     "/tasks": db.wakeHandler("tasks", "agent", ask, { secret }),
   };
 }

@@ -14,7 +14,7 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
 import { assertEqualsReload, load, outline, respond, startProvider, todos } from "./agents.js";
-import { newSecret, PASSWORD, setUp, signed, TASKS, until, URLS } from "./support.js";
+import { ask, newSecret, PASSWORD, setUp, signed, TASKS, until, URLS } from "./support.js";
 
 const config = (flags) => `
   using Workerd = import "/workerd/workerd.capnp";
@@ -86,7 +86,17 @@ async function payAfterApproval(t, { flags, waitUntil }) {
   assert.equal((await provider.control("requests", "pay the rent")).length, 3);
   await assertEqualsReload(alice, chat);
   await until(async () => (await alice.jobs("questions", "c")).length === 0);
+  await raceAcrossRuns(alice);
   assert.equal(await stop(), "");
+}
+
+/** A race keeps its winner, and a later wait gets the signal of its loser. */
+async function raceAcrossRuns(alice) {
+  await ask(alice, "race");
+  await until(async () => (await alice.jobs("questions", "race"))[0].state === "waiting");
+  for (const name of ["ok", "go"]) await alice.signal("questions", "race", name, name);
+  await until(async () => (await alice.jobs("questions", "race")).length === 0);
+  assert.deepEqual((await todos(alice)).sort(), ["late,go,ok", "pay the rent"]);
 }
 
 const VARIANTS = {

@@ -29,6 +29,10 @@ export function once(key?: string): Record<string, string> {
   return { "Idempotency-Key": key ?? uniqueId() };
 }
 
+function hasResults({ status, results }: Record<string, unknown>): boolean {
+  return status === "success" && Array.isArray(results);
+}
+
 /** A transport with the settings of a client, and defaults for its requests. */
 export class Api {
   constructor(
@@ -152,6 +156,7 @@ export class Api {
   }
 
   async #results(body: object, options: RequestOptions): Promise<ResultBody[]> {
-    return (await this.json<{ results: ResultBody[] }>({ ...options, path: SQL, body })).results;
+    const request: Request = { ...options, path: SQL, body, isGenuine: hasResults };
+    return (await this.json<{ results: ResultBody[] }>(request)).results;
   }
 }

@@ -75,7 +75,8 @@ export class Cancels {
     const sql = `SHOW CANCELLED ${qualified(topic)} GROUP ${literal(group)}
                  WITH (after = $1, timeout_seconds = $2)`;
     const options = { signal, timeoutSeconds: POLL_SECONDS + 3, repeat: "never" } as const;
-    const [body] = await api.sql(statement(sql, [this.#position, POLL_SECONDS]), options);
+    const poll = statement(sql, [this.#position, POLL_SECONDS]);
+    const [body] = await api.sql(poll, { ...options, isPoll: true });
     const { rows } = api.result<Row>(body);
     this.#ends = new Map(
       rows.map((row) => [row.lease_id, now() + Number(row.remaining_ms) / 1000]),

@@ -47,10 +47,10 @@ export class ChildFailed extends Error {
 }
 
 /** Returns the names of children. Throws a TypeError for any other value. */
-export function namesOf(children: readonly Child[]): string[] {
+export function namesOf(children: readonly Child[], subject = "join"): string[] {
   const names = Array.isArray(children) && Array.from(children, (it?: Child) => it?.name);
   if (names && names.every((name) => typeof name === "string")) return names;
-  throw new TypeError("join needs an array of children; await each job.spawn first");
+  throw new TypeError(`${subject} needs an array of children; await each job.spawn first`);
 }
 
 /** Returns the results of these children in the record of a join, or throws ChildFailed. */

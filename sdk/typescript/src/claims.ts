@@ -7,9 +7,14 @@ import type { Delivery } from "./lease.js";
 import { workerName } from "./platform.js";
 import type { Statement } from "./sql.js";
 
+const CONSUME = "/v1/api/topics/consume";
 /** The most ids that a consume can have. */
 const ABANDONED_MAX = 64;
 const ABANDONED_KEPT = 1024;
+
+function isDelivery({ messages, has_more: hasMore }: Record<string, unknown>): boolean {
+  return Array.isArray(messages) && typeof hasMore === "boolean";
+}
 
 /** The requests of a worker that can lease a message. Each has an id. */
 export class Claims {
@@ -46,9 +51,9 @@ export class Claims {
       claim_id: id,
       abandoned_claims: listed.length > 0 ? listed : undefined,
     };
-    const request = { path: "/v1/api/topics/consume", body, timeoutSeconds: waitSeconds + 3 };
+    const request = { path: CONSUME, body, timeoutSeconds: waitSeconds + 3, isGenuine: isDelivery };
     try {
-      const delivery = await this.api.json<Delivery>({ ...request, repeat: "never" });
+      const delivery = await this.api.json<Delivery>({ ...request, repeat: "never", isPoll: true });
       this.#abandoned = this.#abandoned.filter((each) => !listed.includes(each));
       return delivery;
     } catch (error) {

@@ -84,7 +84,7 @@ export async function* batches<R>(
   const subscription = new Subscription(name, selection(options), options.after || undefined);
   const close = (reason: unknown): void => subscription.close(reason);
   const ends = [onAbort(options.signal, close), onAbort(user.signal, close)];
-  const lasting = api.with({ ...LASTING, user, signal: subscription.signal });
+  const lasting = api.with({ ...LASTING, isPoll: true, user, signal: subscription.signal });
   const origin = { isInMemory: false };
   try {
     Streams.of(api.transport, user).add(subscription);

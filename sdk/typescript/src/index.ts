@@ -37,6 +37,7 @@ export type {
 export type { LiveOptions, LiveRows, LiveState } from "./live.js";
 export type { DeadLetter } from "./lease.js";
 export { textOf, type ChatMessage } from "./parts.js";
+export type { RaceMember, Winner } from "./race.js";
 export type { Params, Result } from "./sql.js";
 export type { Signal } from "./steps.js";
 export type { Transaction } from "./transaction.js";

@@ -17,12 +17,14 @@ import {
   USER,
 } from "./options.js";
 import type { ChatMessage } from "./parts.js";
+import { membersOf, type RaceMember, type Winner } from "./race.js";
 import type { Sender } from "./sender.js";
 import { readUntil, type Source } from "./source.js";
 import { statement, type Params, type Result } from "./sql.js";
 import { Steps, type Signal } from "./steps.js";
 import { activeTraceparent } from "./telemetry.js";
 import { Answer } from "./tokens.js";
+import { Transcript } from "./transcript.js";
 import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
 
@@ -94,8 +96,8 @@ export class Job<R = Row> {
   readonly #writes: Writes;
   readonly #sender: Sender;
   readonly #steps: Steps;
-  /** The number of streamed rows for each table and question. */
-  readonly #tokenRows = new Map<string, { next: number }>();
+  /** The streams for each table and question. */
+  readonly #transcripts = new Map<string, Transcript>();
   readonly #jobNumbers = { next: 0 };
 
   private constructor(
@@ -252,6 +254,23 @@ export class Job<R = Row> {
     });
   }
 
+  /**
+   * Waits as `waitFor` does for the first of several signals, times or lists of children, and
+   * returns that member's name and value. Later runs get the same winner, and the losers use no
+   * signal. Throws `ChildFailed` if children win because one has ended without a result.
+   */
+  race<M extends Record<string, RaceMember>>(
+    name: string,
+    members: M,
+    ...none: never[]
+  ): Promise<Winner<M>> {
+    return this.#steps.watched(async (demand) => {
+      checkNoOptions(none);
+      if (typeof name !== "string") throw new TypeError("the name of a race must be a string");
+      return (await this.#steps.race(name, membersOf(members), demand)) as Winner<M>;
+    });
+  }
+
   /** Runs a query now, as the message's user or `asUser`. It does not see the job's writes. */
   async query<Q = Row>(
     sql: string,
@@ -308,14 +327,26 @@ export class Job<R = Row> {
     if (question == null) throw new TypeError("the message has no column `id`; pass `question`");
     const [table, user] = [this.#lease.api.name(into), this.#userFor(asUser)];
     const key = JSON.stringify([table, String(encode(question)[0])]);
-    const numbers = this.#tokenRows.get(key) ?? { next: 0 };
-    this.#tokenRows.set(key, numbers);
+    const transcript = this.#transcripts.get(key) ?? new Transcript(this.#lease.id);
+    this.#transcripts.set(key, transcript);
+    let hasFailed = false;
+    const step = this.#steps.currentStep();
+    const streaming = { text: "", isVoid: () => hasFailed || step?.hasFailed === true };
     const checkRunning = (): void => this.#checkRunning();
-    const numbering = { numbers, jobNumbers: this.#jobNumbers };
+    const numbering = { ...transcript.add(streaming), jobNumbers: this.#jobNumbers };
     const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };
     const traceparent = activeTraceparent() ?? this.#lease.span.traceparent;
-    const answer = new Answer(this.#lease, this.#sender, { ...target, traceparent });
-    return this.#steps.during(answer.stream(readUntil(tokens, this.signal), options));
+    try {
+      const answer = new Answer(this.#lease, this.#sender, { ...target, traceparent });
+      const result = await this.#steps.during(
+        answer.stream(readUntil(tokens, this.signal), options),
+      );
+      streaming.text = answer.whole;
+      return result;
+    } catch (error) {
+      hasFailed = true;
+      throw error;
+    }
   }
 
   async #wait<T>(name: string, options: WaitOptions, demand: Demand): Promise<Signal<T>> {

@@ -65,6 +65,8 @@ export interface Wait {
   /** The names of the children, as a JSON array. */
   children?: string;
   timeoutMs?: number;
+  /** True for a member of a race, which must not be sent without the others. */
+  isRaced?: boolean;
 }
 
 /** The message of a new child. */
@@ -259,7 +261,8 @@ export class Lease {
       const [step] = (await this.#records(api, wait)) as [Step];
       if (step.state !== "waiting") return step;
     } catch (error) {
-      if (waits.length > 1 && needsUpgrade(error)) return this.wait(waits.slice(0, 1));
+      const canSplit = waits.length > 1 && !waits.some(({ isRaced }) => isRaced);
+      if (canSplit && needsUpgrade(error)) return this.wait(waits.slice(0, 1));
       // If the request was repeated, an attempt without a response may have let the message go.
       if (!(error instanceof LeaseLost && failures > 1)) throw error;
     }

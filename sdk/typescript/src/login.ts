@@ -133,7 +133,7 @@ export class Login {
       ? { path: "/v1/api/auth/login", body: { user, password } }
       : { path: "/v1/api/auth/refresh", body: {}, headers };
     type Tokens = { access_token: string; refresh_token?: string };
-    const tokens = await this.#send<Tokens>({ ...request, signal });
+    const tokens = await this.#send<Tokens>({ ...request, signal }, "access_token");
     this.#credentials.refreshToken = tokens.refresh_token ?? refreshToken;
     return tokens.access_token;
   }
@@ -155,7 +155,7 @@ export class Login {
     const headers = { Authorization: `Bearer ${token}` };
     try {
       const request = { path: "/v1/api/auth/me", headers, signal };
-      return (await this.#send<{ user: { id: string } }>(request)).user.id;
+      return (await this.#send<{ user: { id: string } }>(request, "user")).user.id;
     } catch (error) {
       if (error instanceof AuthenticationError) return undefined;
       throw error;
@@ -183,10 +183,12 @@ export class Login {
     if (earlier !== user) earlier?.end();
   }
 
-  async #send<T>(request: Request): Promise<T> {
+  /** A node's response has this field. */
+  async #send<T>(request: Request, field: string): Promise<T> {
     try {
-      return await this.json<T>({ ...request, isLogin: true });
+      return await this.json<T>({ ...request, isLogin: true, isGenuine: (body) => field in body });
     } catch (error) {
+      if (error instanceof NoToken) throw error;
       throw error instanceof DuetError && error.retryable ? new NoToken(error, "cluster") : error;
     }
   }

@@ -37,6 +37,8 @@ export interface RequestOptions extends Waiter {
   /** Default: the client's current user at each attempt. */
   user?: User;
   isLogin?: boolean;
+  /** True if a response that is not a node's is an outage, once any node has answered. */
+  isPoll?: boolean;
 }
 
 /** A request that is not bound to a node. */
@@ -44,6 +46,8 @@ export interface Request extends RequestOptions {
   path: string;
   /** The body of a POST. A string is JSON already. */
   body?: object | string;
+  /** Tests whether the JSON of a successful response is a node's. */
+  isGenuine?: (body: Record<string, unknown>) => boolean;
 }
 
 /** The options of the requests of jobs and subscriptions, which only their signal ends. */

@@ -7,6 +7,7 @@ import { DuetError, LeaseLost, RetryLater, WaitTimeout } from "./errors.js";
 import type { Lease, Step, Wait } from "./lease.js";
 import { Order } from "./order.js";
 import { asyncStorage, type AsyncStorage } from "./platform.js";
+import type { Member } from "./race.js";
 import { expectRejection } from "./rejections.js";
 import { byteLength, resultJson } from "./results.js";
 import type { WorkSpan } from "./spans.js";
@@ -29,6 +30,14 @@ interface Call {
   writes: Writes;
   /** Set if the function can have steps and waits of its own. */
   scope?: Scope;
+  /** True if the function or its commit has failed. */
+  hasFailed?: boolean;
+}
+
+/** The record that has ended a call, and for a race the position of its member. */
+interface Finished {
+  step: Step;
+  at: number;
 }
 
 /** Does the work of a step, and stores its record under this name. */
@@ -51,6 +60,11 @@ class Scope {
 
 /** The time that running steps have after their handler has failed. Then they are aborted. */
 const SIBLINGS_MAX_SECONDS = 60;
+/** The step with the time at which a job has first met the limit on unfinished descendants. */
+const FULL_FAMILY_STEP = "spawn:limit";
+/** The job returns for this long at no cost in attempts. Then it is given up. */
+const FULL_FAMILY_MAX_SECONDS = 3600;
+const FULL_FAMILY_DELAY_MAX_SECONDS = 60;
 
 /**
  * Holds the call of a step, or in the rest of a handler its `Steps`. All jobs share it, because each
@@ -93,9 +107,35 @@ export class Steps {
       this.#refusal = new LeaseLost("the handler has failed, so no step begins", "LEASE_LOST");
       expectRejection(this.#refusal);
       await this.#finishRunning(this.#root);
+      await this.postpone(error);
       throw error;
     } finally {
       this.#root.waits.close();
+    }
+  }
+
+  /**
+   * Throws a RetryLater if this is the error of a full family, but only for an hour from the first
+   * one. Waiting parents count towards that limit too, so it may never pass.
+   */
+  async postpone(error: unknown): Promise<void> {
+    const isOfLimit = this.lease.rejecting.has(error as object);
+    if (!isOfLimit || (error as DuetError).reason !== "UNFINISHED_DESCENDANTS") return;
+    if (this.lease.interrupted.aborted) return;
+    const time = Math.floor(Date.now() / 1000);
+    const commit = (): Promise<void> =>
+      this.lease.storeStep(FULL_FAMILY_STEP, String(time), new Writes(), this.lease.span);
+    try {
+      const first =
+        finished(await this.stored(), [FULL_FAMILY_STEP]) ??
+        (await this.#order.store(() => this.#store(FULL_FAMILY_STEP, String(time), commit)));
+      const seconds = time - Number(first.result);
+      const left = FULL_FAMILY_MAX_SECONDS - seconds;
+      const delay = Math.min(Math.max(seconds / 4, 1), FULL_FAMILY_DELAY_MAX_SECONDS, left);
+      if (left > 0) throw new RetryLater(delay);
+    } catch (failure) {
+      // Without room for the step, the hour could not end.
+      if (!isTooLarge(failure)) throw failure;
     }
   }
 
@@ -108,6 +148,11 @@ export class Steps {
   /** Notes a query or a stream, which a wait that may have lost a race must not interrupt. */
   during<T>(work: Promise<T>): Promise<T> {
     return (this.#call?.scope ?? this.#root).waits.during(work);
+  }
+
+  /** Returns the step from whose function it is called, if there is one. */
+  currentStep(): Pick<Call, "hasFailed"> | undefined {
+    return this.#call;
   }
 
   /** Returns the writes of the step from whose function it is called, if there is one. */
@@ -130,10 +175,13 @@ export class Steps {
    * `work` can have steps and waits, which are named under this one.
    */
   async step(base: string, work: () => unknown, nests = false): Promise<unknown> {
-    const step = await this.#step(base, (name, span) => {
+    const { step } = await this.#step(base, (name, span) => {
       const call: Call = { steps: this, name, writes: new Writes() };
       if (nests) call.scope = this.#newScope(call);
-      return this.#callAndStore(call, work, span);
+      return this.#callAndStore(call, work, span).catch((error: unknown) => {
+        call.hasFailed = true;
+        throw error;
+      });
     });
     return step.result;
   }
@@ -148,7 +196,7 @@ export class Steps {
       this.lease[error instanceof RangeError ? "rejecting" : "incurable"].add(error as Error);
       throw error;
     }
-    const step = await this.#step(base, (name, span) => {
+    const { step } = await this.#step(base, (name, span) => {
       const commit = (): Promise<void> => this.lease.spawn(name, { topic, group, payload }, span);
       return this.#order.store(() => this.#store(name, "null", commit));
     }).catch(this.#rejectAtLimit);
@@ -157,10 +205,20 @@ export class Steps {
 
   async join(names: string[], seconds: number, demand: Demand): Promise<unknown[]> {
     if (names.length === 0) return [];
-    const wait = { name: "join", children: JSON.stringify([...new Set(names)]) };
-    const step = await this.#wait(wait, seconds, demand).catch(this.#rejectAtLimit);
+    const wait = { name: "", children: names, seconds };
+    const { step } = await this.#wait("join", [wait], demand).catch(this.#rejectAtLimit);
     if (step.state !== "timed_out") return resultsOf(names, step);
     throw new WaitTimeout("the children have not finished in time");
+  }
+
+  async race(name: string, members: Member[], demand: Demand): Promise<unknown> {
+    const named = members.map((member) => ({ ...member, name: `/${member.name}` }));
+    const waiting = this.#wait(`race:${name}`, named, demand);
+    const hasChildren = members.some(({ children }) => children);
+    const { step, at } = await (hasChildren ? waiting.catch(this.#rejectAtLimit) : waiting);
+    const { name: winner, signal, children } = members[at] as Member;
+    if (children) return { name: winner, value: resultsOf(children, step) };
+    return { name: winner, value: signal === undefined ? undefined : signalOf(step) };
   }
 
   readonly #rejectAtLimit = (error: unknown): never => {
@@ -169,10 +227,10 @@ export class Steps {
   };
 
   /** Returns the stored record of a step, or else calls `make` once the step may begin. */
-  #step(base: string, make: MakeStep): Promise<Step> {
+  #step(base: string, make: MakeStep): Promise<Finished> {
     const scope = this.#scopeFor(base);
     const earlier = this.#storage ? undefined : scope.earlierSteps;
-    const step = this.#once(scope, scope.prefix + base, undefined, async (name, stored) => {
+    const step = this.#once(scope, scope.prefix + base, [""], undefined, async (name, stored) => {
       // A released SDK has waited before this step, so the wait has won their race.
       if (!this.#hasFinishedWait) scope.waits.finishNow(wokenBy(stored));
       await scope.waits.sending;
@@ -193,13 +251,13 @@ export class Steps {
   }
 
   async waitFor(signal: string, seconds: number, demand: Demand): Promise<Signal> {
-    const step = await this.#wait({ name: `wait:${signal}`, signal }, seconds, demand);
-    if (step.state !== "timed_out") return { value: step.result, sender: step.sender ?? "" };
+    const { step } = await this.#wait(`wait:${signal}`, [{ name: "", signal, seconds }], demand);
+    if (step.state !== "timed_out") return signalOf(step);
     throw new WaitTimeout(`the signal "${signal}" has not arrived in time`);
   }
 
   async sleep(seconds: number, demand: Demand): Promise<void> {
-    await this.#wait({ name: "sleep" }, seconds, demand);
+    await this.#wait("sleep", [{ name: "", seconds }], demand);
   }
 
   get #call(): Call | undefined {
@@ -207,9 +265,8 @@ export class Steps {
     return call instanceof Steps || call?.steps !== this ? undefined : call;
   }
 
-  #wait({ name, ...awaited }: Wait, seconds: number, demand: Demand): Promise<Step> {
-    // A handler that computes the time until a date gets a negative one in its next run.
-    const timeoutMs = seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000);
+  /** Waits for the first of its members, each of which is stored under `name` plus its own. */
+  #wait(name: string, members: Member[], demand: Demand): Promise<Finished> {
     const scope = this.#scopeFor(name);
     // A run in which the failed step succeeds may skip this wait.
     const failed = [...scope.failed].at(-1);
@@ -217,9 +274,12 @@ export class Steps {
     const [{ earlierSteps }, owner] = [scope, this.#call];
     const currentStep = (): Writes | undefined =>
       this.#storage && this.#call !== owner ? this.#call?.writes : undefined;
-    const add = (free: string): Promise<Step> =>
-      scope.waits.add({ name: free, ...awaited, timeoutMs }, demand, { earlierSteps, currentStep });
-    return this.#once(scope, base, demand, add);
+    const add = (free: string): Promise<Step> => {
+      const waits = members.map((member) => waitOf(free, member));
+      return scope.waits.add(waits, demand, { earlierSteps, currentStep });
+    };
+    const suffixes = members.map((member) => member.name);
+    return this.#once(scope, base, suffixes, demand, add);
   }
 
   #newScope(call?: Call): Scope {
@@ -246,23 +306,25 @@ export class Steps {
 
   /**
    * Takes the first free name, and returns its finished record, which `make` stores if needed. Only
-   * a wait has a `demand`.
+   * a wait has a `demand`. The record has that name with one of the `suffixes`.
    */
   async #once(
     scope: Scope,
     base: string,
+    suffixes: string[],
     demand: Demand | undefined,
     make: (name: string, stored: Step[]) => Promise<Step>,
-  ): Promise<Step> {
+  ): Promise<Finished> {
     let name = base;
     for (let n = 2; this.#names.has(name); n += 1) name = `${base}#${n}`;
-    this.#names.add(name);
+    const records = suffixes.map((suffix) => name + suffix);
+    for (const each of [name, ...records]) this.#names.add(each);
     scope.waits.hold();
     try {
       this.checkRunning();
       const stored = await this.stored();
       this.checkRunning();
-      let step = finished(stored, name);
+      let step = finished(stored, records);
       const position = step && stored.indexOf(step);
       if (!step) this.#checkNew();
       step ??= await make(name, stored);
@@ -273,7 +335,7 @@ export class Steps {
         await this.#order.turn(position);
       }
       scope.failed.delete(name);
-      return step;
+      return { step, at: records.indexOf(step.name) };
     } catch (error) {
       // The handler can end before it has awaited this call.
       if (demand ? error instanceof LeaseLost : this.#refusal) expectRejection(error);
@@ -281,7 +343,7 @@ export class Steps {
       await this.#order.turn();
       scope.failed.delete(name);
       if (!demand) scope.failed.add(name);
-      this.#names.delete(name);
+      for (const each of [name, ...records]) this.#names.delete(each);
       throw error;
     } finally {
       await scope.waits.beforeResult();
@@ -385,7 +447,7 @@ export class Steps {
       return { name, state: "done", result: JSON.parse(text), sender: null };
     } catch (error) {
       // The response may be lost, or the commit of an earlier call may have arrived late.
-      const stored = finished(await this.lease.steps().catch(() => []), name);
+      const stored = finished(await this.lease.steps().catch(() => []), [name]);
       if (stored) return stored;
       if (isTooLarge(error)) this.lease.incurable.add(error);
       throw error;
@@ -411,6 +473,22 @@ function wokenBy(steps: Step[]): string | undefined {
   return begun.length === 1 ? lastWaits(steps)[0]?.name : undefined;
 }
 
-function finished(steps: Step[], name: string): Step | undefined {
-  return steps.find((step) => step.name === name && step.state !== "waiting");
+/** Returns the earliest finished record that has one of these names. */
+function finished(steps: Step[], names: string[]): Step | undefined {
+  return steps.find(({ name, state }) => state !== "waiting" && names.includes(name));
+}
+
+function waitOf(base: string, { name, signal, children, seconds = Infinity }: Member): Wait {
+  return {
+    name: base + name,
+    signal,
+    children: children && JSON.stringify([...new Set(children)]),
+    // A handler that computes the time until a date gets a negative one in its next run.
+    timeoutMs: seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000),
+    isRaced: name !== "",
+  };
+}
+
+function signalOf({ result, sender }: Step): Signal {
+  return { value: result, sender: sender ?? "" };
 }

@@ -122,6 +122,8 @@ export class Streams {
       const stream = await this.transport.open({
         ...connection.request(),
         ...LASTING,
+        // The refusal of a shared stream leads to single ones, which an older node needs.
+        isPoll: list.length === 1,
         repeat: "evenIfLate",
         timeoutSeconds: 10,
         user: this.user,
@@ -129,10 +131,14 @@ export class Streams {
         onFailure: () => members.forEach((each) => each.interrupt()),
       });
       if (list.length > 1) this.#refusals = 0;
+      let hasEvents = false;
       for await (const received of events(stream.chunks)) {
+        hasEvents ||= received.length > 0;
         for (const each of members) if (each.isLagging) await this.#relieve(connection, each);
         for (const event of received) this.#deliver(connection, stream, event);
       }
+      // A proxy may have sent a page in the place of the node.
+      if (!hasEvents && !end.signal.aborted) stream.leaveNode();
       resume();
     } catch (error) {
       if (!end.signal.aborted) this.#giveUp(connection, error);

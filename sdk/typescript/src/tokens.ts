@@ -6,6 +6,7 @@ import { LineWriter } from "./lines.js";
 import { interrupted, isChunk, type ChatMessage, type Part } from "./parts.js";
 import { PAUSE_SECONDS, type Sender } from "./sender.js";
 import { identifier, qualified, statement } from "./sql.js";
+import type { Start } from "./transcript.js";
 import { encode, repaired, type Row } from "./values.js";
 import { abortable, now, pause } from "./waiting.js";
 
@@ -19,14 +20,12 @@ const FAILURES_MAX = 3;
 const REWINDS_MAX = 3;
 
 /** Where the tokens of an answer go. */
-export interface Target {
+export interface Target extends Start {
   table: string;
   user: string | undefined;
   question: unknown;
   /** The values of further columns. */
   columns: Row;
-  /** The next `n` of this table and question, which a table in memory gets. */
-  numbers: { next: number };
   /** The next `n` of the job, for ordinary tables, whose key need not include the question. */
   jobNumbers: { next: number };
   /** Throws once the handler has ended. */
@@ -56,8 +55,10 @@ export class Answer {
   /** The cells of the question and the further columns, and at least the size of an empty row. */
   readonly #cells: unknown[];
   readonly #rowBytes: number;
+  /** The text of the source so far. */
+  whole = "";
   /** The text that is in no row yet. */
-  #text = "";
+  #text: string;
   /** Set if the source has chunks of the AI SDK instead of strings. */
   #lines: LineWriter | undefined;
   #isComplete = false;
@@ -81,9 +82,10 @@ export class Answer {
     const names = ["question", "attempt", "n", "text", ...Object.keys(columns)];
     const head = { table, user, fence: lease.fence, columns: names };
     this.head = head;
+    this.#text = target.repeated ?? "";
     this.headBytes = jsonBytes({ ...head, rows: [] }) + jsonBytes("chunks");
     this.#cells = [question, ...Object.values(columns)].map((value) => encode(value)[0]);
-    this.#rowBytes = jsonBytes([...this.#cells, lease.id, Number.MAX_SAFE_INTEGER, "", ""]);
+    this.#rowBytes = jsonBytes([...this.#cells, target.attempt, Number.MAX_SAFE_INTEGER, "", ""]);
     sender.add(this);
   }
 
@@ -96,15 +98,14 @@ export class Answer {
     continued: { message?: ChatMessage | null },
   ): Promise<string | ChatMessage> {
     const [lost, failed] = [this.lease.signal, this.#failure.signal];
-    let whole = "";
     if ("message" in continued) this.#useChunks(continued.message ?? undefined);
     const read = async (): Promise<void> => {
       for await (const token of tokens) {
         lost.throwIfAborted();
         failed.throwIfAborted();
-        if (!this.#lines && whole === "" && isChunk(token)) this.#useChunks();
+        if (!this.#lines && this.whole === "" && isChunk(token)) this.#useChunks();
         const text = this.#textOf(token);
-        whole += text;
+        this.whole += text;
         this.#text += text;
         this.#wake();
       }
@@ -116,14 +117,18 @@ export class Answer {
       });
     };
     await abortable(abortable(read(), failed), lost);
-    if (!this.#lines) return repaired(whole);
+    if (!this.#lines) return repaired(this.whole);
     return this.lease.interrupted.aborted ? interrupted(this.#lines.message) : this.#lines.message;
   }
 
   get hasUnsent(): boolean {
-    return (
-      this.sent < this.#rows.length || this.#nextText() !== "" || this.#lines?.isEmpty === false
-    );
+    const hasText = this.#nextText() !== "" || this.#lines?.isEmpty === false;
+    return this.sent < this.#rows.length || hasText || this.#mustReplace;
+  }
+
+  /** The first row of another attempt replaces what readers show, even if it is empty. */
+  get #mustReplace(): boolean {
+    return this.target.repeated !== undefined && this.#rows.length === 0;
   }
 
   /** Returns the rows from `sent` on, if the sender is to send them. */
@@ -146,9 +151,6 @@ export class Answer {
     // A repeated row can arrive after the acknowledgement, which has ended the lease.
     if (!this.#goesOn()) return;
     if (error && !error.retryable && !error.maybeApplied) {
-      // The next stream of the job takes the numbers of the refused rows, so that it has no gap.
-      const [refused, { numbers }] = [this.#rows.slice(this.#mostSent), this.target];
-      if (refused[0] && numbers.next === refused[0].n + refused.length) numbers.next = refused[0].n;
       this.#failure.abort(error);
       this.lease.noticeLoss(error);
     } else if ((this.#failures += 1) >= FAILURES_MAX) {
@@ -204,7 +206,7 @@ export class Answer {
       this.#nextWriteAt = now() + PAUSE_SECONDS;
       const { n: own, text, chunks } = this.#rows[this.sent] as Piece;
       const n = this.#isOrdinary ? target.jobNumbers.next++ : own;
-      const params = [target.question, lease.id, n, text, ...Object.values(target.columns)];
+      const params = [target.question, target.attempt, n, text, ...Object.values(target.columns)];
       await lease.write(statement(sql, [...params, ...chunks], target.user), target.traceparent);
       this.sent += 1;
     }
@@ -232,13 +234,13 @@ export class Answer {
   #cut(): void {
     const [question, ...further] = this.#cells;
     let lines = this.#lines?.take() ?? "";
-    for (let next = this.#nextText(); next || lines; next = this.#nextText()) {
+    for (let next = this.#nextText(); next || lines || this.#mustReplace; next = this.#nextText()) {
       const cell = firstCell(lines);
       lines = lines.slice(cell.length);
       this.#text = this.#text.slice(next.length);
       const [n, text] = [this.target.numbers.next++, repaired(next)];
       const chunks = this.#lines ? [cell] : [];
-      const cells = [question, this.lease.id, n, text, ...further, ...chunks];
+      const cells = [question, this.target.attempt, n, text, ...further, ...chunks];
       const bytes = this.#rowBytes + (text.length + cell.length) * CHARACTER_BYTES;
       this.#rows.push({ n, text, chunks, cells, bytes });
     }

@@ -3,6 +3,7 @@
 import { AuthenticationError, DuetError, fromResponse, Unavailable } from "./errors.js";
 import { Login, type Credentials } from "./login.js";
 import { Nodes, type Node } from "./nodes.js";
+import { NoToken } from "./renewal.js";
 import { repeated, type Request, type RequestOptions } from "./request.js";
 import type { User } from "./user.js";
 import { abortable, after, chunks, onAbort } from "./waiting.js";
@@ -37,6 +38,9 @@ const QUIET_SECONDS = { request: 1, stream: 2 };
 /** The silence that ends a stream without a probe. Older nodes send a comment every 10 s. */
 const STREAM_SILENCE_SECONDS = 25;
 
+/** A node itself refuses a URL or headers that are too long with these statuses, and no body. */
+const TOO_LONG = [414, 431];
+
 /** The nodes and the login of a client. */
 export class Transport {
   readonly login: Login;
@@ -46,15 +50,22 @@ export class Transport {
     urls: string[],
     credentials: Credentials | Login,
     readonly defaults: { timeoutSeconds: number; retrySeconds: number },
+    /** Forks share it. Until a node has answered, a foreign response means a wrong URL. */
+    private readonly contact = { hasAnswered: false },
   ) {
     this.#nodes = new Nodes(urls);
-    this.login = new Login(credentials, (request) => this.json(request));
+    this.login = new Login(credentials, <T>(request: Request) =>
+      this.json<T>(request).catch((error: unknown) => {
+        // Polls wait for a token, and the calls of the program get the cause.
+        throw this.#isForeign(error) && !error.retryable ? new NoToken(error, "cluster") : error;
+      }),
+    );
   }
 
   /** Returns a transport that shares only the credentials and the token with this one. */
   fork(): Transport {
     const urls = this.#nodes.all.map(({ url }) => url);
-    return new Transport(urls, this.login, this.defaults);
+    return new Transport(urls, this.login, this.defaults, this.contact);
   }
 
   /** The URL of the node that gets the next request. */
@@ -68,22 +79,28 @@ export class Transport {
   }
 
   /** Returns the JSON of a successful response. */
-  async json<T>(request: Request): Promise<T> {
-    const text = await (await this.blob(request)).text();
-    try {
-      return JSON.parse(text) as T;
-    } catch {
-      throw new DuetError(`${request.path} did not respond with JSON; is the URL a Duet node?`);
-    }
+  json<T>(request: Request): Promise<T> {
+    const { path, isGenuine, isPoll, isLogin } = request;
+    return this.#send(request, async (opened) => {
+      const text = await (await wholeBody(opened)).text();
+      let value: unknown;
+      try {
+        value = JSON.parse(text);
+      } catch {
+        throw new DuetError(`${path} did not respond with JSON; is the URL a Duet node?`);
+      }
+      if (isGenuine?.(Object(value) as Record<string, unknown>)) this.contact.hasAnswered = true;
+      else if (isGenuine && (isPoll || isLogin) && this.contact.hasAnswered) {
+        const shown = JSON.stringify(text.slice(0, 200));
+        throw new DuetError(`the response of ${path} is not that of a Duet node: ${shown}`);
+      }
+      return value as T;
+    });
   }
 
   /** Returns the body of a successful response. */
   blob(request: Request): Promise<Blob> {
-    return this.#send(request, async (opened) => {
-      const parts = [];
-      for await (const chunk of body(opened)) parts.push(chunk);
-      return new Blob(parts, { type: opened.response.headers.get("Content-Type") ?? "" });
-    });
+    return this.#send(request, wholeBody);
   }
 
   /** Calls `read` with each complete line of a successful response, as soon as it has arrived. */
@@ -103,7 +120,11 @@ export class Transport {
 
   /** Returns a stream once it has begun. The caller must read it, or the connection stays open. */
   async open(request: Request): Promise<Stream> {
-    const opened = await this.#send(request, (begun) => Promise.resolve(begun));
+    const opened = await this.#send(request, (begun) => {
+      const type = begun.response.headers.get("Content-Type") ?? "";
+      if (type.startsWith("text/event-stream")) this.contact.hasAnswered = true;
+      return Promise.resolve(begun);
+    });
     const leaveNode = (): void => this.#nodes.leave(opened.node);
     return { chunks: this.#listen(opened, request.signal), leaveNode };
   }
@@ -120,6 +141,11 @@ export class Transport {
     } finally {
       for (const stop of ends) stop();
     }
+  }
+
+  /** Returns true if something else has responded in the place of a node that was there before. */
+  #isForeign(error: unknown): error is DuetError {
+    return this.contact.hasAnswered && error instanceof DuetError && error.code === "";
   }
 
   #repeated<T>(options: RequestOptions, attempt: () => Promise<T>): Promise<T> {
@@ -169,12 +195,14 @@ export class Transport {
     };
     // A request leaves each node only once, so that false alarms cannot starve it.
     if (!left.has(node)) ends.push(this.#nodes.watch(node, QUIET_SECONDS.request, move));
-    let failure;
+    let failure: DuetError;
+    let status = 0;
     try {
       const response = await abortable(fetch(node.url + request.path, { ...init, signal }), signal);
       this.#nodes.hasConnected = true;
-      if (response.status < 500) node.hear();
-      request.onStatus?.(response.status);
+      status = response.status;
+      if (status < 500) node.hear();
+      request.onStatus?.(status);
       if (!response.ok) throw await fromResponse(response);
       cancel();
       return await read({ response, node, silenceSeconds, signal });
@@ -185,7 +213,12 @@ export class Transport {
     } finally {
       for (const stop of ends) stop();
     }
-    if (failure instanceof Unavailable) this.#nodes.leave(node);
+    if (failure.code !== "" && failure.code !== "NO_RESPONSE") this.contact.hasAnswered = true;
+    const isForeign = this.#isForeign(failure) && !TOO_LONG.includes(status);
+    if (isForeign && request.isPoll) {
+      failure = new Unavailable(failure.message, "", { retryable: true, maybeApplied: true });
+    }
+    if (failure instanceof Unavailable || (isForeign && request.isLogin)) this.#nodes.leave(node);
     throw failure;
   }
 }
@@ -220,6 +253,12 @@ async function* body(opened: Opened): AsyncGenerator<Uint8Array<ArrayBuffer>> {
     opened.node.hear();
     yield chunk;
   }
+}
+
+async function wholeBody(opened: Opened): Promise<Blob> {
+  const parts = [];
+  for await (const chunk of body(opened)) parts.push(chunk);
+  return new Blob(parts, { type: opened.response.headers.get("Content-Type") ?? "" });
 }
 
 function newHeaders(fields: Record<string, string>, token: string | undefined): Headers {

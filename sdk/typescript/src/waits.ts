@@ -23,7 +23,9 @@ export interface Neighbours {
   currentStep: () => Writes | undefined;
 }
 
-interface Entry extends Wait {
+interface Entry {
+  /** One wait, or the members of a race. The first that finishes ends them all. */
+  waits: Wait[];
   demand: Demand;
   resolve: (step: Step) => void;
   reject: (error: unknown) => void;
@@ -59,9 +61,9 @@ export class Waits {
   ) {}
 
   /** Returns the finished record of a wait. It stays pending while the wait has lost. */
-  add(wait: Wait, demand: Demand, { earlierSteps, currentStep }: Neighbours): Promise<Step> {
+  add(waits: Wait[], demand: Demand, { earlierSteps, currentStep }: Neighbours): Promise<Step> {
     const finished = new Promise<Step>((resolve, reject) => {
-      const entry: Entry = { ...wait, demand, resolve, reject, doubtedSeconds: 0 };
+      const entry: Entry = { waits, demand, resolve, reject, doubtedSeconds: 0 };
       this.#entries.add(entry);
       void Promise.resolve(earlierSteps).then(() => (entry.isDue = true));
       demand.onUse = () => {
@@ -74,7 +76,7 @@ export class Waits {
 
   /** Finishes a wait that cannot end the run. `sending` lasts until the handler has reacted. */
   finishNow(name: string | undefined): void {
-    const entry = this.#open.find((each) => each.name === name);
+    const entry = this.#open.find((each) => has(each, name));
     if (!entry || this.#isSending) return;
     this.sending = this.#finishOne([entry])
       .then(nextTask)
@@ -157,8 +159,8 @@ export class Waits {
     const seconds = areLeft ? LEFT_SECONDS : DOUBT_SECONDS;
     if (latest === this.clock.round || listed.every((it) => it.doubtedSeconds >= seconds)) {
       if (areLeft) {
-        const problem = `the job waits for "${used[0]?.name}", which has lost a race ${seconds} s ago`;
-        console.warn(`duetdb: ${problem}; race the job's own promises, or put slow work in a step`);
+        const problem = `the job waits for "${used[0]?.waits[0]?.name}", which has lost a race ${seconds} s ago`;
+        console.warn(`duetdb: ${problem}; use job.race, or put slow work in a step`);
       }
       this.sending = this.#finishOne(listed);
       return;
@@ -173,8 +175,8 @@ export class Waits {
     this.#isSending = true;
     let ended = listed;
     try {
-      const step = await this.send(listed);
-      ended = listed.filter(({ name }) => name === step.name);
+      const step = await this.send(listed.flatMap(({ waits }) => waits));
+      ended = listed.filter((entry) => has(entry, step.name));
       ended[0]?.resolve(step);
     } catch (error) {
       for (const { reject } of listed) reject(error);
@@ -183,6 +185,10 @@ export class Waits {
     this.#isSending = false;
     this.#schedule();
   }
+}
+
+function has({ waits }: Entry, name: string | undefined): boolean {
+  return waits.some((wait) => wait.name === name);
 }
 
 async function look(entry: Entry): Promise<void> {

@@ -36,7 +36,7 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
 ): (job: Job<R>) => Promise<void> {
   const options = checkedOptions(given as unknown as AgentOptions);
   return async (job: Job<MessageRow>) => {
-    const { lease } = Job.internals(job);
+    const { lease, steps } = Job.internals(job);
     lease.stopsBetweenSteps = true;
     const answer = new StoredAnswer(job, options.tables.messages);
     let run: Run | undefined;
@@ -46,6 +46,7 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
       run = new Run({ ai, job, options, tools }, answer);
       await run.toEnd();
     } catch (error) {
+      await steps.postpone(error);
       // Before the stored steps have returned, the row may be ahead of this run.
       if (lease.isCancelled && run) return answer.stop();
       if (await lease.isLastFailure(error)) {

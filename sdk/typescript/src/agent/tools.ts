@@ -46,12 +46,13 @@ export async function runTool(
       return { changed: { [call.at]: { ...part, state: "output-available", output } } };
     });
   } catch (error) {
+    const { lease, steps } = Job.internals(context.job);
+    await steps.postpone(error);
     if (!hasBegun || context.job.signal.aborted || endsAttempt(error)) throw error;
     const reason = isA(error, Error) ? String(error.message) : describe(error);
     const text = hasReturned ? `The tool has run, but nothing could be stored: ${reason}` : reason;
     const shown = repaired(text.slice(0, ERROR_MAX_CHARACTERS)) || "The tool has failed.";
     // If a stopping worker returned the job here, the next one would call the tool again.
-    const { lease } = Job.internals(context.job);
     lease.stopsBetweenSteps = false;
     await answer.step(name, () => ({ changed: { [call.at]: failed(part, shown) } }));
     lease.stopsBetweenSteps = true;

@@ -137,44 +137,42 @@ impl State {
     }
 }
 
-/// The rows that readers join. The answers of a lease share it if they have the same table and
-/// question, until one of them is void.
-#[derive(Debug)]
-pub struct Attempt {
-    /// The value of the column `attempt`.
-    pub id: String,
-    /// The next `n`.
-    pub numbers: AtomicU32,
-}
-
 /// One call of [`crate::Job::stream`].
 #[derive(Debug)]
 pub struct Answer {
     pub lease: Arc<Lease>,
     table: String,
     question: Value,
-    attempt: Arc<Attempt>,
+    /// The next `n`. The answers of an attempt share it if they have the same table and question.
+    numbers: Arc<AtomicU32>,
+    /// The value of the column `attempt`.
+    attempt: String,
     /// The length of the text of earlier answers, with which this one begins a new attempt.
     repeated_bytes: usize,
     state: watch::Sender<State>,
 }
 
 impl Answer {
-    pub fn new(
-        lease: Arc<Lease>,
-        table: &str,
-        question: Value,
-        attempt: Arc<Attempt>,
-        repeated_bytes: usize,
-    ) -> Answer {
+    pub fn new(lease: Arc<Lease>, table: &str, question: Value, numbers: Arc<AtomicU32>) -> Answer {
         Answer {
+            attempt: lease.id.clone(),
             lease,
             table: table.to_owned(),
             question,
-            attempt,
-            repeated_bytes,
+            numbers,
+            repeated_bytes: 0,
             state: watch::Sender::new(State::default()),
         }
+    }
+
+    /// Puts the answer into a later attempt of its lease, after that many bytes of earlier answers.
+    pub fn after(mut self, restarts: u32, repeated_bytes: usize) -> Answer {
+        if restarts > 0 {
+            // The number has a fixed width, because readers compare attempts as texts.
+            self.attempt = format!("{}.{restarts:06}", self.lease.id);
+        }
+        self.repeated_bytes = repeated_bytes;
+        self
     }
 
     /// Adds a token. Returns true if the sender must be woken.
@@ -246,13 +244,13 @@ impl Answer {
         let mut head = WRITE_FRAME_BYTES + 6 * names.map(String::len).sum::<usize>();
         (write.fence, write.user) = (Some(fence), user);
         let question = Param::from(self.question.clone());
-        let attempt = Param::from(Value::from(self.attempt.id.as_str()));
+        let attempt = Param::from(Value::from(self.attempt.as_str()));
         let frame = ROW_FRAME_BYTES + question.json().len() + attempt.json().len();
         let mut rows = 0..0;
         self.state.send_if_modified(|state| {
             state.resend_if_due(now);
             rows = state.accepted..state.accepted;
-            while let Some((n, text)) = state.row(rows.end, &self.attempt.numbers) {
+            while let Some((n, text)) = state.row(rows.end, &self.numbers) {
                 let [n, text] = [Value::from(n), Value::from(text)].map(Param::from);
                 let bytes = std::mem::take(&mut head) + frame + text.json().len();
                 if !size.add(bytes, rows.is_empty()) {
@@ -319,17 +317,12 @@ impl Answer {
             next_write_at = Instant::now() + GATHER;
             let mut row = None;
             self.change(|state| {
-                let next = state.row(state.accepted, &self.attempt.numbers);
+                let next = state.row(state.accepted, &self.numbers);
                 row = next.map(|(_, text)| Value::from(text));
             });
             let Some(text) = row else { continue };
             let n = lease.token_rows.fetch_add(1, Ordering::Relaxed).into();
-            let params = vec![
-                self.question.clone(),
-                self.attempt.id.as_str().into(),
-                n,
-                text,
-            ];
+            let params = vec![self.question.clone(), self.attempt.as_str().into(), n, text];
             match lease.write(lease.as_user(&sql, params)).await {
                 Ok(()) => self.change(|state| state.accepted += 1),
                 Err(error) => return error.into(),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-use super::answer::{Answer, Attempt};
+use super::answer::Answer;
 use super::failure::Failure;
 use super::lease::Lease;
 use super::sender::TokenSender;
@@ -22,40 +22,27 @@ pub struct Streams {
 }
 
 /// The answers whose text readers show as one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Transcript {
     answers: Vec<Arc<Answer>>,
-    attempt: Arc<Attempt>,
+    /// The next `n` of the current attempt.
+    numbers: Arc<AtomicU32>,
     restarts: u32,
 }
 
 impl Transcript {
-    fn new(lease: &Lease) -> Transcript {
-        Transcript {
-            answers: Vec::new(),
-            attempt: attempt(lease.id.clone()),
-            restarts: 0,
-        }
-    }
-
     /// Takes the text of void answers back with a new attempt, because readers show only the latest
     /// one. Returns the text of the other answers that the next one must then repeat.
-    fn drop_void(&mut self, lease: &Lease) -> String {
+    fn drop_void(&mut self) -> String {
         let count = self.answers.len();
         self.answers.retain(|answer| !answer.is_void());
         if self.answers.len() == count {
             return String::new();
         }
         self.restarts += 1;
-        // The number has a fixed width, because readers compare attempts as texts.
-        self.attempt = attempt(format!("{}.{:06}", lease.id, self.restarts));
+        self.numbers = Arc::default();
         self.answers.iter().map(|answer| answer.text()).collect()
     }
-}
-
-fn attempt(id: String) -> Arc<Attempt> {
-    let numbers = AtomicU32::new(0);
-    Arc::new(Attempt { id, numbers })
 }
 
 impl Streams {
@@ -74,12 +61,10 @@ impl Streams {
             text.unwrap_or_else(|| question.to_string()),
         );
         let mut transcripts = lock(&self.transcripts);
-        let transcript = transcripts
-            .entry(key)
-            .or_insert_with(|| Transcript::new(&lease));
-        let (repeated, step) = (transcript.drop_void(&lease), StepWrites::current(&lease));
-        let attempt = Arc::clone(&transcript.attempt);
-        let answer = Arc::new(Answer::new(lease, table, question, attempt, repeated.len()));
+        let transcript = transcripts.entry(key).or_default();
+        let (repeated, step) = (transcript.drop_void(), StepWrites::current(&lease));
+        let answer = Answer::new(lease, table, question, Arc::clone(&transcript.numbers));
+        let answer = Arc::new(answer.after(transcript.restarts, repeated.len()));
         transcript.answers.push(Arc::clone(&answer));
         if let Some(step) = step {
             lock(&step.answers).push(Arc::clone(&answer));

@@ -3,7 +3,7 @@
 use prost::Message as _;
 use storage::check::{Fields, under, violation};
 use storage::{Result, ensure, keys};
-use types::history::DeadLetterPlace;
+use types::children::DeadLetterPlace;
 use types::queue::DeadLetterMark;
 
 use super::state::State;

@@ -2,7 +2,6 @@
 
 use prost::Message;
 
-use crate::history::DeadLetterPlace;
 use crate::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
 /// A message in a group.
@@ -85,6 +84,20 @@ pub struct Child {
     /// Its dead letter, if it has failed. Entries before version 14 of apply store none.
     #[prost(message, optional, tag = "5")]
     pub letter: Option<DeadLetterPlace>,
+}
+
+/// The place of a dead letter.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct DeadLetterPlace {
+    /// The dead-letter topic, which may have been dropped since.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: PartitionId,
+    /// The offset.
+    #[prost(uint64, tag = "3")]
+    pub offset: Offset,
 }
 
 /// The states of a [`Child`]. The numbers are on disks and must never change.

@@ -2,9 +2,9 @@
 
 use prost::Message;
 
-use crate::children::JobPlace;
+use crate::children::{DeadLetterPlace, JobPlace};
 use crate::histogram::Distribution;
-use crate::ids::{Offset, PartitionId, TopicId, WallTimeUs};
+use crate::ids::{Offset, PartitionId, WallTimeUs};
 use crate::steps::StepState;
 
 /// The bounds of the buckets of [`Timings`], in µs. Their counts are on disks, so they must never
@@ -143,20 +143,6 @@ pub struct StepTime {
     /// The child, if the step has spawned one.
     #[prost(message, optional, tag = "4")]
     pub child: Option<JobPlace>,
-}
-
-/// The place of a dead letter.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct DeadLetterPlace {
-    /// The dead-letter topic, which may have been dropped since.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: PartitionId,
-    /// The offset.
-    #[prost(uint64, tag = "3")]
-    pub offset: Offset,
 }
 
 /// A stored histogram of durations, with the buckets of [`TIMING_BOUNDS_US`].

@@ -294,7 +294,11 @@ impl Database {
              NACK {parent} WITH (reject = true)"
         ));
         let child = job(self.claim("doomed", 1));
-        self.run(&format!("NACK {child} WITH (reject = true)"));
+        self.run(&format!(
+            "NACK {child} WITH (reject = true); PUBLISH INTO events VALUES ('next', '1')"
+        ));
+        // Only a group with an unfinished message has records that depend on its options.
+        self.claim("doomed", 1);
     }
 
     /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, the

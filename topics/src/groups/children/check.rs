@@ -4,8 +4,7 @@ use storage::check::{Fields, under, violation};
 use storage::keys::children::{self as keys, FAMILY, LINK, REVIEW};
 use storage::keys::queues::{self, Beside};
 use storage::{Result, ensure};
-use types::children::Child;
-use types::history::DeadLetterPlace;
+use types::children::{Child, DeadLetterPlace};
 use types::steps::Step;
 
 use super::letters;

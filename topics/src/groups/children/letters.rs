@@ -9,8 +9,7 @@ use storage::keys::children::link as link_key;
 use storage::keys::queues::{Beside, beside, dead_letter};
 use storage::{Batch, Read, Result};
 use types::Feature;
-use types::children::Child;
-use types::history::DeadLetterPlace;
+use types::children::{Child, DeadLetterPlace};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 

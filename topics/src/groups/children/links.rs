@@ -4,8 +4,7 @@ use prost::Message;
 use storage::check::{Fields, under};
 use storage::keys::children as keys;
 use storage::{Batch, Direction, KeyRange, Read, Result};
-use types::children::{Child, ChildState, JobPlace, Lineage};
-use types::history::DeadLetterPlace;
+use types::children::{Child, ChildState, DeadLetterPlace, JobPlace, Lineage};
 use types::ids::Offset;
 use types::steps::Step;
 

@@ -3,8 +3,8 @@
 use prost::Message as _;
 use storage::{keys, purges};
 use types::Feature;
-use types::children::ChildState;
-use types::history::{DeadLetterPlace, DeliveryOutcome};
+use types::children::{ChildState, DeadLetterPlace};
+use types::history::DeliveryOutcome;
 use types::ids::{LeaseTimeMs, Offset};
 use types::partition::partition_of;
 use types::queue::DeadLetterMark;

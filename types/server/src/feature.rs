@@ -216,7 +216,7 @@ features! {
     /// A dead letter that returns is a child again, and reopens its outcome. The outcomes for a
     /// dead parent are stored beside its mark.
     RevivedChildren = 14,
-    /// `Reset` counts all dead letters of the messages that it delivers again as returned.
+    /// A dead letter without steps counts as returned when its message ends again after a `Reset`.
     ResetLetters = 14,
     /// `Notify` is refused if it may have missed a job.
     CompleteSearches = 14,

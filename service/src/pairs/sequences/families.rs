@@ -201,6 +201,10 @@ impl Families {
             if !is_reached || !is_named || child.is_final || child.revival == Revival::Unknown {
                 continue;
             }
+            // A purge ends a child for its family before it erases the message.
+            if purges::is_unfinished(&*commit.before, &child.author).unwrap() {
+                continue;
+            }
             child.is_final = true;
             child.ends = match child.ends {
                 [] => &["cancelled"],

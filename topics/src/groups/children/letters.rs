@@ -10,13 +10,15 @@ use storage::keys::queues::{Beside, beside, dead_letter};
 use storage::{Batch, Read, Result};
 use types::Feature;
 use types::children::{Child, DeadLetterPlace};
+use types::ids::Offset;
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 
 use super::links::{Link, failed, running};
 use crate::ApplyContext;
+use crate::groups::queue::records::Place;
 use crate::groups::record;
-use crate::groups::steps::stored::outcome_bytes;
+use crate::groups::steps::stored::{self, Head, dead_child, head_key, outcome_bytes};
 
 /// What a dead child keeps of its link. Its message has the rest.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -24,15 +26,6 @@ pub struct Parent {
     /// See [`Link::letter`].
     #[prost(message, optional, tag = "1")]
     pub letter: Option<DeadLetterPlace>,
-}
-
-/// The records beside a mark.
-#[derive(Default)]
-pub struct Attached {
-    /// The children that have ended or returned since the letter was sent.
-    pub children: Vec<Child>,
-    /// The last dead letter of its parent.
-    pub parent: Option<DeadLetterPlace>,
 }
 
 /// Returns the key of a letter's mark.
@@ -118,25 +111,45 @@ pub fn store(
     Ok(())
 }
 
-/// Removes a mark. Returns the records that were beside it.
-pub fn remove(batch: &mut Batch, mark: Vec<u8>) -> Result<Attached> {
-    let mut attached = Attached::default();
-    for (key, stored) in
-        under(batch, &beside(&mark, Beside::Outcome)).collect::<Result<Vec<_>>>()?
-    {
-        attached.children.push(record::decode(&key, &stored)?);
+/// Returns the last dead letter of a dead child's parent.
+pub fn parent(read: &dyn Read, mark: &[u8]) -> Result<Option<DeadLetterPlace>> {
+    let found: Option<Parent> = record::load(read, &beside(mark, Beside::Parent))?;
+    Ok(found.and_then(|parent| parent.letter))
+}
+
+/// Removes a mark with the records beside it, so that its letter cannot return. Returns the
+/// children that have ended or returned since the letter was sent.
+pub fn remove(batch: &mut Batch, mark: Vec<u8>) -> Result<Vec<Child>> {
+    let (mut children, outcomes) = (Vec::new(), beside(&mark, Beside::Outcome));
+    for (key, stored) in under(batch, &outcomes).collect::<Result<Vec<_>>>()? {
+        children.push(record::decode(&key, &stored)?);
         batch.delete(key);
     }
-    let [size, parent] = [Beside::Size, Beside::Parent].map(|part| beside(&mark, part));
-    if let Some(found) = record::load::<Parent>(batch, &parent)? {
-        attached.parent = found.letter;
-        batch.delete(parent);
-    }
-    if batch.get(&size)?.is_some() {
-        batch.delete(size);
+    for key in [Beside::Size, Beside::Parent].map(|part| beside(&mark, part)) {
+        if batch.get(&key)?.is_some() {
+            batch.delete(key);
+        }
     }
     batch.delete(mark);
-    Ok(attached)
+    Ok(children)
+}
+
+/// Removes the marks of a cancelled job's dead children, and those of their dead descendants.
+pub fn cancel_below(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<()> {
+    let head: Option<Head> = record::load(batch, &head_key(place, offset))?;
+    if head.is_none_or(|head| head.dead_children == 0) {
+        return Ok(());
+    }
+    let steps = stored::all(batch, place, offset)?;
+    let mut letters = Vec::from_iter(steps.iter().filter_map(dead_child));
+    while let Some(mark) = letters.pop().map(mark_key) {
+        if batch.get(&beside(&mark, Beside::Size))?.is_some() {
+            let DeadLetterMark { steps, .. } = record::required(batch, &mark)?;
+            letters.extend(steps.iter().filter_map(dead_child));
+        }
+        letters.extend(remove(batch, mark)?.iter().filter_map(|child| child.letter));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

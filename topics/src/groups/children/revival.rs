@@ -66,7 +66,8 @@ fn reopen(batch: &mut Batch, parent: &JobPlace, children: Vec<Child>) -> Result<
 }
 
 /// Returns the steps with the latest states of these children. A failure stays if the parent has
-/// gone on after a join that reported it. Otherwise such joins are removed, so they begin again.
+/// gone on after a join that reported it. Otherwise such joins begin again, together with the
+/// waits that have lost against them, and all later joins.
 pub fn updated(mut steps: Vec<Step>, children: Vec<Child>) -> Vec<Step> {
     if children.is_empty() {
         return steps;
@@ -99,7 +100,12 @@ pub fn updated(mut steps: Vec<Step>, children: Vec<Child>) -> Vec<Step> {
             known.letter = latest.letter;
         }
     }
-    steps.retain(|step| !removed.contains(&step.number));
+    if let Some(first) = removed.into_iter().min() {
+        let is_finished = |step: &&Step| !step.is_unused && step.state() != StepState::Waiting;
+        let finished = steps.iter().filter(is_finished).map(|step| step.number);
+        let kept = finished.filter(|number| *number < first).max();
+        steps.retain(|step| step.is_unused || Some(step.number) <= kept);
+    }
     steps
 }
 
@@ -112,4 +118,37 @@ fn failures(result: &str) -> Vec<String> {
         serde_json::from_str(outcome.get("name").filter(|_| has_failed)?.get()).ok()
     };
     outcomes.iter().filter_map(name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use types::children::ChildState;
+
+    use super::*;
+
+    #[test]
+    fn the_losers_and_the_later_joins_begin_again_with_a_join() {
+        use StepState::{Done, Joined, Signalled, Waiting};
+        let child = |state: ChildState| Child {
+            job: Some(JobPlace::default()),
+            state: state.into(),
+            ..Child::default()
+        };
+        let states = [Done, Waiting, Signalled, Waiting, Joined, Joined, Signalled];
+        let step = |(number, state): (u64, StepState)| Step {
+            name: number.to_string(),
+            number,
+            state: state.into(),
+            ..Step::default()
+        };
+        let mut steps = Vec::from_iter((0..).zip(states).map(step));
+        steps[0].child = Some(Box::new(child(ChildState::Failed)));
+        steps[4].result = r#"[{"name":"0","state":"failed"}]"#.to_owned();
+        steps[6].is_unused = true;
+        let kept = updated(steps, vec![child(ChildState::Running)]);
+        assert_eq!(
+            Vec::from_iter(kept.iter().map(|of| of.number)),
+            [0, 1, 2, 6]
+        );
+    }
 }

@@ -16,7 +16,7 @@ use super::options::options;
 use super::records::{Place, Status};
 use crate::ApplyContext;
 use crate::groups::children::links::{Link, Outcome};
-use crate::groups::children::outcomes;
+use crate::groups::children::{letters, outcomes};
 use crate::groups::lease::{HoldsLeases, Lease};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record;
@@ -33,6 +33,7 @@ pub fn messages(
     let mut index = Index::open(batch, at, place, options)?;
     let mut leases = BTreeSet::new();
     for offset in offsets {
+        letters::cancel_below(index.batch, place, offset)?;
         if offset >= index.cursor.next {
             // The index skips the message when it gets there, as after a reset.
             let mut stored = Stored::open(index.batch, place, offset)?;

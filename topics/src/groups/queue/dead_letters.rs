@@ -15,7 +15,7 @@ use types::ids::{Offset, PartitionId, TopicId};
 use types::queue::{DeadLetterMark, GroupOptions};
 use types::steps::Step;
 
-use super::index::Index;
+use super::index::{Index, LetGo};
 use super::records::{Item, Place};
 use super::repair::indexed_options;
 use crate::append::index_files;
@@ -23,7 +23,7 @@ use crate::groups::children::links::Link;
 use crate::groups::children::{letters, revival};
 use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record;
-use crate::groups::steps::stored::{Stored, head_key, without_sender};
+use crate::groups::steps::stored::{self, Stored, head_key, without_sender};
 use crate::limits::NACK_STEPS_MAX_BYTES;
 use crate::message::{self, Message, Origin};
 use crate::{ApplyContext, Tail};
@@ -64,10 +64,10 @@ fn redrive_one(
     let Some(options) = indexed_options(batch, origin.topic_id, &origin.group)? else {
         return Ok(None);
     };
-    let attached = letters::remove(batch, mark)?;
-    let steps = revival::updated(steps, attached.children);
+    let parent = letters::parent(batch, &mark)?;
+    let steps = revival::updated(steps, letters::remove(batch, mark)?);
     let link = link_of(at, &letter)?.map(|link| Link {
-        letter: attached.parent,
+        letter: parent,
         ..link
     });
     let notes = notes.encode_to_vec();
@@ -144,8 +144,9 @@ fn link_of(at: ApplyContext, letter: &Message<'_>) -> storage::Result<Option<Lin
 
 /// Gives the steps of a group's dead letters to the messages that a reset delivers again:
 /// those from each partition's offset in `targets` on. The caller must keep these steps. Such
-/// letters count as returned, because a later REDRIVE would repeat their jobs. Returns the links of
-/// those that are children, which the caller must revive.
+/// letters count as returned, because a later REDRIVE would repeat their jobs. One without steps
+/// does so once its message has ended again. Returns the links of those that are children, which
+/// the caller must revive.
 ///
 /// # Refusals
 /// `INVALID_INPUT` if the steps exceed [`NACK_STEPS_MAX_BYTES`].
@@ -178,7 +179,12 @@ pub fn take_steps(
         }
         let damaged = || record::corrupt(&key, "the dead letter is missing");
         let mut fields = Fields::of(&key);
-        let letter_key = keys::topics::message(fields.u32()?, fields.u32()?, fields.u64()?);
+        let own = DeadLetterPlace {
+            topic_id: fields.u32()?,
+            partition: fields.u32()?,
+            offset: fields.u64()?,
+        };
+        let letter_key = keys::topics::message(own.topic_id, own.partition, own.offset);
         let letter = batch.get(&letter_key)?.ok_or_else(damaged)?;
         let letter = message::decode(&letter_key, &letter)?;
         let Origin {
@@ -195,7 +201,7 @@ pub fn take_steps(
                 stored.len()
             };
             let link = link_of(at, &letter)?;
-            found.push((key.clone(), (partition, offset), mark.steps, link));
+            found.push((own, (partition, offset), mark.steps, link));
         }
         if bytes > NACK_STEPS_MAX_BYTES {
             return Err(invalid(format!(
@@ -205,17 +211,41 @@ pub fn take_steps(
         }
     }
     // The last letter of a message has its newest steps.
+    found.reverse();
+    found.sort_by_key(|(_, _, steps, _)| steps.is_empty());
     let mut children = Vec::new();
-    for (mark, (partition, offset), steps, link) in found.into_iter().rev() {
-        let (attached, place) = (letters::remove(batch, mark)?, (topic, group, partition));
-        if !steps.is_empty() && batch.get(&head_key(place, offset))?.is_none() {
-            let steps = revival::updated(steps, attached.children);
-            return_steps(batch, place, offset, steps)?;
-        }
-        let letter = attached.parent;
+    for (own, (partition, offset), steps, link) in found {
+        let (mark, place) = (letters::mark_key(own), (topic, group, partition));
+        let letter = letters::parent(batch, &mark)?;
         children.extend(link.map(|link| Link { letter, ..link }));
+        if steps.is_empty() {
+            let mut stored = Stored::open(batch, place, offset)?;
+            if *stored.head.letter.get_or_insert(own) == own {
+                stored.finish(batch);
+                continue;
+            }
+        }
+        let ended = letters::remove(batch, mark)?;
+        if batch.get(&head_key(place, offset))?.is_none() {
+            return_steps(batch, place, offset, revival::updated(steps, ended))?;
+        }
     }
     Ok(children)
+}
+
+impl Index<'_> {
+    /// Removes the steps of a message. A letter from before a reset now counts as returned, unless
+    /// retention has removed the message.
+    pub fn forget_steps(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
+        let (topic, _, partition) = self.place;
+        if let Some(letter) = stored::forget(self.batch, self.place, offset)?.letter
+            && (reason == LetGo::Done
+                || offset >= Tail::load(self.batch, topic, partition)?.earliest)
+        {
+            letters::remove(self.batch, letters::mark_key(letter))?;
+        }
+        Ok(())
+    }
 }
 
 fn return_steps(

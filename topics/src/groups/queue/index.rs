@@ -20,7 +20,7 @@ use crate::groups::holdings::Holdings;
 use crate::groups::lease::{HoldsLeases, LeasedOffsets};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group};
-use crate::groups::steps::{kept, stored};
+use crate::groups::steps::kept;
 use crate::message::Message;
 
 /// The error of a child that retention has removed.
@@ -156,7 +156,7 @@ impl<'b> Index<'b> {
             self.keep_in_new_index(offset);
         }
         if head.is_some_and(|head| head.is_cancelled) {
-            stored::forget(self.batch, self.place, offset)?;
+            self.forget_steps(offset, LetGo::Done)?;
         } else if !message.is_erased() {
             return self.add(offset, Some(message), item);
         }
@@ -424,7 +424,7 @@ impl<'b> Index<'b> {
                 .delete(keys::steps::cancel(topic, group, partition, offset));
         }
         if item.has_steps {
-            stored::forget(self.batch, self.place, offset)?;
+            self.forget_steps(offset, reason)?;
         }
         if let Some(number) = chain {
             let chain = self.chains.change(self.batch, number)?;

@@ -108,9 +108,12 @@ fn run(
     at: ApplyContext,
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
-    let groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
+    let mut groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
     if Feature::CompleteSearches.is_in(at.apply_version) {
         check_complete(&groups, command)?;
+        for search in groups.iter_mut().filter(|of| of.misses_families) {
+            search.add_families_of_found(batch, command.topic_id)?;
+        }
     }
     let count = count(&groups)?;
     match &command.signal {
@@ -157,12 +160,14 @@ pub(super) fn still_indexing(group: &str) -> Error {
 }
 
 /// Returns `OVERLOADED` if the command may have missed a job. A signal needs only one in a group.
+/// The families of others must not keep a cancel from the jobs that it has found.
 fn check_complete(groups: &[Search], command: &Notify) -> types::Result<()> {
+    let has_found = groups.iter().any(|search| search.count() > 0);
     for search in groups {
         if search.is_indexing && (command.signal.is_none() || search.found.is_empty()) {
             return Err(still_indexing(&search.group));
         }
-        if search.misses_families {
+        if search.misses_families && !has_found {
             let message = "too many jobs of others have children under this key to find those that \
                            the caller reaches; try again when they have finished";
             return Err(Error::new(ErrorCode::Overloaded, message));
@@ -266,6 +271,23 @@ impl Search {
                 self.families.push(link);
             } else {
                 passed += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the families of the jobs that were found, if those of others have hidden them.
+    fn add_families_of_found(&mut self, read: &dyn Read, topic: TopicId) -> storage::Result<()> {
+        let root = |link: &Link| (link.root.partition, link.root.offset);
+        let known: BTreeSet<_> = self.families.iter().map(root).collect();
+        for found in &self.found {
+            let job = (found.partition, found.offset);
+            let place = (topic, self.group.as_str(), job.0);
+            if let Some(chain) = item_at(read, place, job.1)?.chain
+                && !known.contains(&job)
+            {
+                let last = links::last_family(read, place, chain, job.1 + 1)?;
+                self.families.extend(last.filter(|link| root(link) == job));
             }
         }
         Ok(())

@@ -55,6 +55,7 @@ fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Res
         awaited: head.awaited.clone(),
         joins: head.joins.clone(),
         is_cancelled: head.is_cancelled && is_kept,
+        letter: head.letter,
         ..Head::default()
     };
     let mut running = BTreeSet::new();

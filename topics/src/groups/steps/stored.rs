@@ -7,6 +7,7 @@ use storage::check::{Fields, under};
 use storage::keys::queues::numbered;
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read, Result};
+use types::children::DeadLetterPlace;
 use types::ids::{Offset, TopicId};
 use types::steps::Step;
 use types::{Error, ErrorCode, Feature};
@@ -49,6 +50,12 @@ pub struct Head {
     /// Size of the results and errors of its children, in bytes.
     #[prost(uint64, tag = "8")]
     pub outcome_bytes: u64,
+    /// Number of its children whose steps name a dead letter.
+    #[prost(uint64, tag = "9")]
+    pub dead_children: u64,
+    /// Its own dead letter from before a reset, which can return until the message has ended again.
+    #[prost(message, optional, tag = "10")]
+    pub letter: Option<DeadLetterPlace>,
 }
 
 /// A wait for children. With it, an outcome wakes its parent without a read of the other children.
@@ -84,6 +91,7 @@ impl Head {
         tally.count += 1;
         tally.bytes += counted_bytes(step);
         self.outcome_bytes += outcome_bytes(step);
+        self.dead_children += u64::from(dead_child(step).is_some());
     }
 
     /// Stops counting a record.
@@ -92,6 +100,7 @@ impl Head {
         tally.count = tally.count.saturating_sub(1);
         tally.bytes = tally.bytes.saturating_sub(counted_bytes(step));
         self.outcome_bytes = self.outcome_bytes.saturating_sub(outcome_bytes(step));
+        self.dead_children = (self.dead_children).saturating_sub(dead_child(step).is_some().into());
     }
 
     fn tally(&mut self, step: &Step) -> &mut Tally {
@@ -109,6 +118,11 @@ fn counted_bytes(step: &Step) -> u64 {
 /// Returns the size of the result or the error of a step's child.
 pub fn outcome_bytes(step: &Step) -> u64 {
     step.child.as_ref().map_or(0, |of| of.text.len() as u64)
+}
+
+/// Returns the dead letter of a step's child.
+pub fn dead_child(step: &Step) -> Option<DeadLetterPlace> {
+    step.child.as_ref()?.letter
 }
 
 /// The records of a message, open for changes. Nothing is written before [`Stored::finish`].
@@ -238,19 +252,19 @@ pub fn without_sender(step: Step) -> Option<Step> {
     })
 }
 
-/// Removes the records of a message that has some.
-pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<()> {
+/// Removes the records of a message that has some, and returns their head.
+pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<Head> {
     let key = head_key(place, offset);
     let head: Head = record::required(batch, &key)?;
     if head.steps.bytes + head.outcome_bytes >= RANGE_FROM_BYTES {
         batch.delete_range(KeyRange::prefix(&key));
-        return Ok(());
+        return Ok(head);
     }
     let pairs = under(batch, &key).collect::<Result<Vec<_>>>()?;
     for (key, _) in pairs {
         batch.delete(key);
     }
-    Ok(())
+    Ok(head)
 }
 
 /// Removes the records of the messages in a range. Returns the number of messages that had some.
@@ -345,11 +359,17 @@ mod tests {
             is_cancelled: true,
             joins: vec![Join { running: vec![7] }],
             outcome_bytes: 8,
+            dead_children: 9,
+            letter: Some(DeadLetterPlace::default()),
             ..head
         };
         assert_eq!(
             cancelled.encode_to_vec(),
-            [&frozen[..], b"\x30\x01\x3a\x03\x0a\x01\x07\x40\x08"].concat()
+            [
+                &frozen[..],
+                b"\x30\x01\x3a\x03\x0a\x01\x07\x40\x08\x48\x09\x52\x00"
+            ]
+            .concat()
         );
     }
 }

@@ -272,6 +272,32 @@ fn a_cancel_that_may_miss_a_family_behind_those_of_others_is_refused() {
 }
 
 #[test]
+fn the_families_of_others_hide_no_unfinished_job_and_none_of_its_children() {
+    let options = GroupOptions {
+        user_signals: true,
+        ..with_dead_letters()
+    };
+    let mut queue = Queue::new(1, &options);
+    for _ in 0..=NOTIFY_PASSED_MAX {
+        queue.write("", "bob", b"x");
+        let parent = queue.claim(1).unwrap();
+        queue.spawn(&parent, "a").unwrap();
+        queue.claim(1).unwrap();
+        queue.ack(of(&parent)).unwrap();
+    }
+    queue.write("", "ann", b"x");
+    let parent = queue.claim(1).unwrap();
+    queue.spawn(&parent, "a").unwrap();
+    queue.release_all(&parent);
+    let own = Notify {
+        needs_user_signals: true,
+        ..cancel()
+    };
+    assert_eq!(queue.notify(own).unwrap(), 1);
+    assert!(queue.claim(1).is_none());
+}
+
+#[test]
 fn a_cancel_reaches_descendants_below_finished_children_and_beyond_the_index() {
     let (mut queue, _) = family(&["a"]);
     let child = queue.claim(1).unwrap();

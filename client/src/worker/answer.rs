@@ -203,6 +203,11 @@ impl Answer {
         self.change(|state| state.is_void |= !state.text.is_empty());
     }
 
+    pub fn is_open(&self) -> bool {
+        let state = self.state.borrow();
+        !(state.is_finished || state.is_closed || state.is_void)
+    }
+
     pub fn is_void(&self) -> bool {
         self.state.borrow().is_void
     }

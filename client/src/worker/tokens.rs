@@ -34,11 +34,12 @@ impl Transcript {
     /// Takes the text of void answers back with a new attempt, because readers show only the latest
     /// one. Returns the text of the other answers that the next one must then repeat.
     fn drop_void(&mut self) -> String {
-        let count = self.answers.len();
-        self.answers.retain(|answer| !answer.is_void());
-        if self.answers.len() == count {
+        // A new attempt would hide the rest of an answer that is still being written.
+        let has_void = self.answers.iter().any(|answer| answer.is_void());
+        if !has_void || self.answers.iter().any(|answer| answer.is_open()) {
             return String::new();
         }
+        self.answers.retain(|answer| !answer.is_void());
         self.restarts += 1;
         self.numbers = Arc::default();
         self.answers.iter().map(|answer| answer.text()).collect()

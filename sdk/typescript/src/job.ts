@@ -24,7 +24,7 @@ import { statement, type Params, type Result } from "./sql.js";
 import { Steps, type Signal } from "./steps.js";
 import { activeTraceparent } from "./telemetry.js";
 import { Answer } from "./tokens.js";
-import { Transcript } from "./transcript.js";
+import { Transcript, type Streaming } from "./transcript.js";
 import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
 
@@ -331,7 +331,7 @@ export class Job<R = Row> {
     this.#transcripts.set(key, transcript);
     let hasFailed = false;
     const step = this.#steps.currentStep();
-    const streaming = { text: "", isVoid: () => hasFailed || step?.hasFailed === true };
+    const streaming: Streaming = { isVoid: () => hasFailed || step?.hasFailed === true };
     const checkRunning = (): void => this.#checkRunning();
     const numbering = { ...transcript.add(streaming), jobNumbers: this.#jobNumbers };
     const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };

@@ -3,7 +3,7 @@
 /** One call of `job.stream`. */
 export interface Streaming {
   /** Its text, once it has returned. */
-  text: string;
+  text?: string;
   /** Returns true if it has failed, or the step that it belongs to. */
   isVoid: () => boolean;
 }
@@ -31,9 +31,11 @@ export class Transcript {
 
   add(stream: Streaming): Start {
     const kept = this.#streams.filter(({ isVoid }) => !isVoid());
-    const restarts = kept.length < this.#streams.length;
+    // A new attempt would hide the rest of a stream that is still running.
+    const restarts =
+      kept.length < this.#streams.length && kept.every(({ text }) => text !== undefined);
     if (restarts) [this.#restarts, this.#numbers] = [this.#restarts + 1, { next: 0 }];
-    this.#streams = [...kept, stream];
+    this.#streams = [...(restarts ? kept : this.#streams), stream];
     const number = String(this.#restarts).padStart(RESTART_DIGITS, "0");
     return {
       attempt: this.#restarts === 0 ? this.leaseId : `${this.leaseId}.${number}`,

@@ -137,10 +137,11 @@ class TokenWriter:
         if self._error:
             raise self._error
         text = "".join(cells[0] for _, cells in self._rows)
-        self._stream.text, self._has_returned = text.removeprefix(self._repeated or ""), True
+        text = text.removeprefix(self._repeated or "")
+        self._stream.text, self._has_returned = text, True
         if self._chunks:
             return ended(self._chunks.message) if is_cut_short else self._chunks.message
-        return self._stream.text
+        return text
 
     def close(self) -> None:
         """Drops the tokens that are in no row, and notes a stream that has not finished."""

@@ -15,7 +15,7 @@ class Stream:
     #: The writes of the step or the handler that has called it.
     owner: Writes
     #: Its text, once it has returned.
-    text: str = ""
+    text: str | None = None
     has_failed: bool = False
 
 
@@ -42,10 +42,11 @@ class Transcript:
     def add(self, stream: Stream) -> Start:
         """Begins another attempt if an earlier stream has failed, or the step of one."""
         kept = [each for each in self._streams if not (each.has_failed or each.owner.has_failed)]
-        has_failure = len(kept) < len(self._streams)
-        self._streams = [*kept, stream]
-        if not has_failure:
+        # A new attempt would hide the rest of a stream that is still running.
+        if len(kept) == len(self._streams) or any(each.text is None for each in kept):
+            self._streams.append(stream)
             return self._start
+        self._streams = [*kept, stream]
         # Readers compare attempts as texts, and all ids of leases have the same length.
         self._start = Start(f"{self._lease_id}.{next(self._restarts):06}", count(), None)
-        return self._start._replace(repeated="".join(each.text for each in kept))
+        return self._start._replace(repeated="".join(each.text or "" for each in kept))

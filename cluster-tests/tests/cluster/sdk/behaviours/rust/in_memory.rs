@@ -168,6 +168,12 @@ async fn a_step_that_streams_again_stores_only_its_last_text() {
             Ok(stream(&job, "The whole ", true).await? + &stream(&job, "answer.", true).await?)
         };
         say(&job, &job.step("answer", answer).await?);
+        // No attempt begins while this one is open, because that would hide its text.
+        let slow = job.stream(id(&job), "q");
+        stream(&job, " A", false).await.unwrap_err();
+        stream(&job, " B", true).await?;
+        slow.push(" C");
+        slow.finish().await?;
         Ok(())
     };
     run(&app, handler).await;
@@ -179,7 +185,7 @@ async fn a_step_that_streams_again_stores_only_its_last_text() {
              GROUP BY attempt ORDER BY attempt DESC LIMIT 1"
         );
         // Only in memory does `n` count for each attempt.
-        let shown = json!([["Hello. The whole answer.", table == "app.pieces"]]);
+        let shown = json!([["Hello. The whole answer. A B C", table == "app.pieces"]]);
         assert_eq!(app.alice.cells(&latest).await, shown);
     }
 }

@@ -381,7 +381,11 @@ fn needed_from(
         let (key, stored) = pair?;
         let (file, (_, record)) = (file_of(&key)?, record(&key, &stored)?);
         if file_copies::complete(state, file)?.is_none() {
-            needed.extend(record.chunk_names().map(|name| (name, file.period, record.lost)));
+            needed.extend(
+                record
+                    .chunk_names()
+                    .map(|name| (name, file.period, record.lost)),
+            );
         }
     }
     needed.sort_unstable();

@@ -253,7 +253,9 @@ impl Database {
     ) -> Result<Rows, Error> {
         let (query, params, read) = (query(sql), Param::all(params), self.snapshot());
         let direct = || self.engine.direct(&read, &query, session, &params);
-        let found = run(self.engine.select(Arc::clone(&read), &query, session, &params))?;
+        let found = run(self
+            .engine
+            .select(Arc::clone(&read), &query, session, &params))?;
         if !direct().is_ok_and(|rows| rows.is_some()) {
             return Ok(found);
         }

@@ -23,5 +23,7 @@ export function agent(model: LanguageModel): ReturnType<typeof chatAgent> {
       }),
     }),
     toolApproval: { add_todo: "user-approval" },
+    // If a migration breaks the tool's write, the question waits in chat.dead for a REDRIVE.
+    deadLetterOnSchemaError: true,
   });
 }

@@ -399,7 +399,7 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       file("image/png", "data:image/png;base64,AAAA"),
       file("image/png", `${server.url}/a.png`),
       file("image/png", "data:image/png;base64,%"),
-      file("application/zip", "data:,zip"),
+      file("application/zip", "data:,PK%03%04%00"),
       file("text/plain", `data:,${"a".repeat(100_001)}`),
     ];
     await chat.sendMessage({ text: "Files", files });

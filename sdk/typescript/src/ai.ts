@@ -31,11 +31,13 @@ import { notify } from "./platform.js";
 import { abortable } from "./waiting.js";
 
 export { chatAgent } from "./agent/agent.js";
-export type { AgentOptions, ToolContext } from "./agent/options.js";
+export { Decline } from "./agent/failures.js";
+export type { AgentOptions, SummaryOptions, ToolContext } from "./agent/options.js";
 export { waitForApprovals } from "./chat/approvals.js";
 export type { WatchOptions } from "./chat/mirror.js";
 export { toMessage } from "./chat/turns.js";
 export type { MessageRow, Tables } from "./chat/table.js";
+export type { Usage } from "./parts.js";
 
 type Transport = ChatTransport<UIMessage>;
 type Sending = Parameters<Transport["sendMessages"]>[0];

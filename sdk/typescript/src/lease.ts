@@ -87,6 +87,10 @@ const BACKOFF_MAX_SECONDS = 300;
 /** The longest delay that a node accepts in a nack. */
 const DELAY_MAX_SECONDS = 12 * 3600;
 
+function delay(seconds: number): object {
+  return { delay_ms: Math.round(Math.min(seconds, DELAY_MAX_SECONDS) * 1000) };
+}
+
 /** Returns true if the node cannot parse a statement, or another member cannot apply it. */
 function needsUpgrade(error: unknown): boolean {
   if (!(error instanceof DuetError)) return false;
@@ -116,6 +120,12 @@ export class Lease {
   readonly incurable = new WeakSet<object>();
   /** The errors of children and their limits. They reject it also in a group that keeps others. */
   readonly rejecting = new WeakSet<object>();
+  /** The seconds before the next attempt, by the errors that ask for them. */
+  readonly delays = new WeakMap<object, number>();
+  /** The errors with which the cluster has refused the commit of a step. */
+  readonly refusedSteps = new WeakSet<object>();
+  /** Tells the worker that a part of the job has failed, although the job goes on. */
+  report: (part: string, error: unknown) => void = () => undefined;
   /** True once this run has committed a step. */
   hasStoredStep = false;
   /** The span of the run, once it has begun. */
@@ -231,7 +241,10 @@ export class Lease {
   /** Commits the writes together with a step, whose result is a JSON text. */
   async storeStep(name: string, result: string, writes: Writes, span: WorkSpan): Promise<void> {
     const step = this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
-    await this.#commit(writes, step, false, span);
+    await this.#commit(writes, step, false, span).catch((error: unknown) => {
+      if (error instanceof DuetError) this.refusedSteps.add(error);
+      throw error;
+    });
   }
 
   /** Commits a step that appends a child. */
@@ -277,11 +290,8 @@ export class Lease {
   async release(reason: unknown): Promise<void> {
     const nack = (fields: object): Promise<void> =>
       this.#post(this.claims.api.with({ headers: once() }), "nack", fields);
-    if (isA(reason, RetryLater)) {
-      const seconds = Math.min(reason.seconds, DELAY_MAX_SECONDS);
-      return nack({ delay_ms: Math.round(seconds * 1000), count_attempt: false });
-    }
-    const fields = (await this.#rejects(reason)) ? { reject: true } : await this.#backoff();
+    if (isA(reason, RetryLater)) return nack({ ...delay(reason.seconds), count_attempt: false });
+    const fields = (await this.#rejects(reason)) ? { reject: true } : await this.#backoff(reason);
     try {
       await nack({ ...fields, error: describe(reason) });
     } catch (error) {
@@ -331,11 +341,13 @@ export class Lease {
     return api.result<Step>(body).rows;
   }
 
-  /** Returns a delay, unless the group is known to have a backoff or a limit on attempts. */
-  async #backoff(): Promise<object> {
+  /** Returns the delay of an error, or else one for a group without a backoff or a limit. */
+  async #backoff(reason: unknown): Promise<object> {
+    const seconds = this.delays.get(reason as object);
+    if (seconds !== undefined) return delay(seconds);
     const options = await this.#groupOptions();
     if (options?.backoff_ms || options?.max_deliveries) return {};
-    return { delay_ms: Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS) * 1000 };
+    return delay(Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS));
   }
 
   async #groupOptions(): Promise<GroupOptions | null | undefined> {

@@ -10,12 +10,27 @@ export interface ChatMessage {
   unfinished?: number;
   /** Marks an unfinished answer in a SHARED table. Only the user who has asked can see its job. */
   shared?: boolean;
+  /** In a stored answer of an agent, an entry for each call of a model. */
+  usage?: Usage[];
   /** In a stored question, the `body` of the request of `useChat`. */
   body?: unknown;
   /** In its place, the reason why it could not be stored. */
   bodyError?: string;
   /** In a stopped question, true if its job was still waiting for an approval. */
   unapproved?: boolean;
+}
+
+/** The tokens of one call of a model. */
+export interface Usage {
+  model: string;
+  inputTokens: number;
+  outputTokens: number;
+  /** The part of the input that the provider has read from its cache. */
+  cachedInputTokens?: number;
+  /** The part of the output that is reasoning. */
+  reasoningTokens?: number;
+  /** True if the provider has reported no numbers, as for a stopped call. */
+  estimated?: true;
 }
 
 /** A part of a message, or a chunk. */

@@ -269,6 +269,7 @@ export class Worker<R = Row> {
     lease.stopsBetweenSteps = this.#options.stopBetweenSteps;
     // Each wake-up stops, so a job that returned for free without progress could loop for ever.
     lease.isWorkerStopping = () => this.#isStopping && (!this.#wakeUp || lease.hasStoredStep);
+    lease.report = (part, error) => this.#report(`${part} has failed in ${name}:`, error);
     const beganAt = now();
     void lease.keep();
     const unwatch = this.#cancels.watch(lease);

@@ -1,40 +1,41 @@
 // The loop of an agent: it calls the model, waits for approvals and runs tools, each in a step.
 
-import type { ModelMessage, ToolSet } from "ai";
+import type { ToolSet } from "ai";
 
 import { waitForApprovals } from "../chat/approvals.js";
 import type { MessageRow } from "../chat/table.js";
 import { Reject } from "../errors.js";
-import { tried } from "../failure.js";
+import { isA, tried } from "../failure.js";
 import { Job } from "../job.js";
-import {
-  approvalOf,
-  approvals,
-  failed,
-  isRunning,
-  stepStart,
-  type ChatMessage,
-  type Part,
-} from "../parts.js";
+import { approvalOf, approvals, failed, isRunning, type ChatMessage, type Part } from "../parts.js";
 import { StoredAnswer, type Change } from "./answer.js";
-import { history } from "./history.js";
+import { Decline, refusalOf, showable, textForUser } from "./failures.js";
 import { library } from "./library.js";
-import { ModelCall, showable, textForUser, toPrompt, type Context } from "./model.js";
-import { checkedOptions, valueFor, type AgentOptions } from "./options.js";
-import { runTool } from "./tools.js";
+import { ModelCall, type Request } from "./model.js";
+import { checkedOptions, valueFor, type AgentOptions, type Context } from "./options.js";
+import { Prompt, type Concessions } from "./prompt.js";
+import { Preparation, settingsFor, turnStarts, type TurnRecord } from "./settings.js";
+import { readHistory, summarize } from "./summary.js";
+import { runTool, type ToolSettings } from "./tools.js";
 
-/** What the calls of tools need from the turn that has made them. */
-interface Turn {
-  /** The start of their idempotency keys. Providers do not promise unique ids of calls. */
+/** What later steps need from a call of the model. */
+interface Turn extends TurnRecord {
+  /** The start of the idempotency keys of its calls. Providers do not promise unique ids. */
   key: string;
   rawInputs: Record<string, unknown>;
+  concessions?: Concessions;
+  /** True if it has exceeded `maxTurns`. Only its usage is stored then. */
+  isExcess?: boolean;
 }
+
+const MODEL_STEP = /^model(#\d+)?$/;
 
 /** Returns a handler that answers the questions of a chat. docs/chat-agent.md describes it. */
 export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = MessageRow>(
   given: AgentOptions<T, R>,
 ): (job: Job<R>) => Promise<void> {
   const options = checkedOptions(given as unknown as AgentOptions);
+  const warned = new Set<string>();
   return async (job: Job<MessageRow>) => {
     const { lease, steps } = Job.internals(job);
     lease.stopsBetweenSteps = true;
@@ -43,12 +44,13 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
     try {
       if (!(await answer.isWanted())) return;
       const [ai, tools = {}] = [await library(), await valueFor(job, options.tools)];
-      run = new Run({ ai, job, options, tools }, answer);
+      run = new Run({ ai, job, options, tools, warned }, answer);
       await run.toEnd();
     } catch (error) {
       await steps.postpone(error);
       // Before the stored steps have returned, the row may be ahead of this run.
       if (lease.isCancelled && run) return answer.stop();
+      if (isA(error, Decline)) return answer.decline(error.message || textForUser(error));
       if (await lease.isLastFailure(error)) {
         await answer.fail(tried(() => options.onError?.(error)) || textForUser(error));
       }
@@ -59,7 +61,8 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
 
 /** One run of a job. The stored steps bring it to the point at which the previous one has ended. */
 class Run {
-  #history: Promise<ChatMessage[]> | undefined;
+  readonly #turns: Turn[] = [];
+  #preparation: Preparation | undefined;
 
   constructor(
     private readonly context: Context,
@@ -69,10 +72,32 @@ class Run {
   async toEnd(): Promise<void> {
     const { answer } = this;
     await this.#continueOwnLoop();
-    for (let turns = 1; !answer.isFinal; turns += 1) {
-      const turn = await answer.step("model", () => this.#callModel(turns));
+    await this.#summarize();
+    while (!answer.isFinal) {
+      let isNew = false;
+      const turn = await answer.step("model", () => ((isNew = true), this.#takeTurn()));
+      // After a redrive, the model gets another chance to finish.
+      if (turn.isExcess && !isNew) continue;
+      const turns = this.#turns.push(turn);
+      if (turn.isExcess)
+        throw showable(new Reject(`the model still calls tools after ${turns} turns`));
       if (!answer.isFinal) await this.#resolveCalls(turn);
     }
+  }
+
+  /** Summarises only before the first turn, so that all turns have the same history. */
+  async #summarize(): Promise<void> {
+    const { context, answer } = this;
+    const names = (await Job.internals(context.job).steps.stored()).map(({ name }) => name);
+    if (names.includes("summary"))
+      return void (await answer.step("summary", () => ({ changed: {} })));
+    if (!context.options.summarize || names.some((name) => MODEL_STEP.test(name))) return;
+    const { leaving, ...history } = await readHistory(context);
+    if (!leaving) return void this.#use(new Prompt(context, history));
+    await answer.step("summary", async () => ({
+      changed: {},
+      usage: await summarize(context, leaving),
+    }));
   }
 
   /** Takes over from a loop around `waitForApprovals`, whose steps `model` are whole messages. */
@@ -80,7 +105,7 @@ class Run {
     const [{ job }, { answer }] = [this.context, this];
     const stored = await Job.internals(job).steps.stored();
     const whole = stored.filter(
-      ({ name, result }) => /^model(#\d+)?$/.test(name) && (result as ChatMessage | null)?.parts,
+      ({ name, result }) => MODEL_STEP.test(name) && (result as ChatMessage | null)?.parts,
     );
     if (whole.length === 0) return;
     for (const { name } of whole) answer.message = await job.step(name, () => answer.message);
@@ -89,28 +114,72 @@ class Run {
     else answer.isFinal = true;
   }
 
-  async #callModel(turns: number): Promise<Change & Turn> {
+  async #takeTurn(): Promise<Change & Turn> {
     const [{ job, options }, { message: before }] = [this.context, this.answer];
-    const call = new ModelCall(this.context);
-    const chunks = call.chunks(await this.#prompt(before.parts));
-    const message = await job.stream(chunks, options.tables.tokens, { message: before });
+    const [call, message] = await this.#callModel();
     const isStopped = job.cancelled;
     const parts = message.parts.map((part) => {
       const isOpen = isRunning(part) || part.state === "approval-requested";
       const isCut = part.state === "input-streaming" || (isOpen && (isStopped || call.cutBy));
       return isCut ? failed(part, "The call was cut off, and has not run.") : part;
     });
-    const isLast = isStopped || !parts.slice(before.parts.length).some(needsTurn);
-    if (!isLast && turns >= options.maxTurns) {
-      throw showable(new Reject(`the model still calls tools after ${turns} turns`));
+    const isLast =
+      isStopped || !(call.isPaused || parts.slice(before.parts.length).some(needsTurn));
+    const [key, usage] = [crypto.randomUUID(), await call.reportUsage()];
+    if (!isLast && this.#turns.length + 1 >= options.maxTurns) {
+      return { changed: {}, usage, key, rawInputs: {}, isExcess: true };
     }
-    const turn = { key: crypto.randomUUID(), rawInputs: call.rawInputs };
+    const {
+      hasLastingSettings,
+      prompt: { concessions },
+    } = await this.#prepared();
+    const number = turnStarts(before.parts).length;
+    const turn = { key, rawInputs: call.rawInputs, usage, number, hasLastingSettings, concessions };
     // Only the last turn sets it, because no chunk takes metadata back from a page.
     const metadata =
       isLast && call.cutBy
         ? { ...(message.metadata as object), finishReason: call.cutBy }
         : message.metadata;
     return { ...this.answer.changeTo({ ...message, parts, metadata }), isLast, isStopped, ...turn };
+  }
+
+  /** Streams one turn. If the provider refuses its prompt, this tries smaller and plainer ones. */
+  async #callModel(): Promise<[ModelCall, ChatMessage]> {
+    const [{ job, options }, { message }] = [this.context, this.answer];
+    for (;;) {
+      const preparation = await this.#prepared();
+      const call = new ModelCall(this.context, await this.#request(preparation));
+      try {
+        return [call, await job.stream(call.chunks(), options.tables.tokens, { message })];
+      } catch (error) {
+        const refusal = refusalOf(error);
+        const next = refusal && preparation.prompt.after(refusal, message.parts);
+        if (!next) throw refusal?.isTooLong ? this.#tooLong(error) : error;
+        this.#use(next);
+      }
+    }
+  }
+
+  #tooLong(cause: unknown): Error {
+    const subject = this.answer.message.parts.length > 0 ? "answer has become" : "question is";
+    return showable(new Reject(`the ${subject} too long for the model`, { cause }));
+  }
+
+  async #request(preparation: Preparation): Promise<Request> {
+    const [{ job, options, tools }, { parts }] = [this.context, this.answer.message];
+    const settings = await settingsFor(this.context);
+    const { initial, response } = await preparation.prompt.messages(parts);
+    return {
+      ...settings,
+      model: await valueFor(job, options.model),
+      instructions: await valueFor(job, options.instructions),
+      tools,
+      toolApproval: options.toolApproval,
+      prepareStep:
+        settings.prepareStep && (({ model }) => preparation.prepare(parts, settings, model)),
+      prompt: undefined,
+      messages: [...initial, ...response],
+    } as Request;
   }
 
   /** Gives each call of the last turn a result. */
@@ -130,20 +199,24 @@ class Run {
   /** Runs them one after the other, because each step replaces the whole row. */
   async #runTools({ key, rawInputs }: Turn): Promise<void> {
     const { parts } = this.answer.message;
-    const prompt = (): Promise<ModelMessage[]> => this.#prompt(parts.slice(0, stepStart(parts)));
+    const settings = async (): Promise<ToolSettings> => (await this.#prepared()).forTools(parts);
     const inputs = new Map<unknown, unknown>(Object.entries(rawInputs));
     for (const [at, part] of parts.entries()) {
       if (!isRunning(part) || part.providerExecuted) continue;
       const [idempotencyKey, rawInput] = [`${key}-${at}`, inputs.get(part.toolCallId)];
-      await runTool(this.context, this.answer, { at, idempotencyKey, rawInput, prompt });
+      await runTool(this.context, this.answer, { at, idempotencyKey, rawInput, settings });
     }
   }
 
-  /** Returns the history, the question, and these parts of the answer. */
-  async #prompt(parts: Part[]): Promise<ModelMessage[]> {
-    const { job, options } = this.context;
-    this.#history ??= history(job, options);
-    return toPrompt(this.context, await this.#history, { ...this.answer.message, parts });
+  /** Reads the history at most once, and only in a run that needs it. */
+  async #prepared(): Promise<Preparation> {
+    if (this.#preparation) return this.#preparation;
+    const history = await readHistory(this.context);
+    return this.#use(new Prompt(this.context, history, this.#turns.at(-1)?.concessions));
+  }
+
+  #use(prompt: Prompt): Preparation {
+    return (this.#preparation = new Preparation(this.context, prompt, this.#turns));
   }
 }
 

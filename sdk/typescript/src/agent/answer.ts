@@ -3,7 +3,15 @@
 import { answerId } from "../chat/messages.js";
 import { isFinal, type MessageRow } from "../chat/table.js";
 import { Job } from "../job.js";
-import { abandoned, defined, EMPTY, textOf, type ChatMessage, type Part } from "../parts.js";
+import {
+  abandoned,
+  defined,
+  EMPTY,
+  textOf,
+  type ChatMessage,
+  type Part,
+  type Usage,
+} from "../parts.js";
 import { qualified, statement } from "../sql.js";
 import { json } from "../values.js";
 
@@ -12,6 +20,8 @@ export interface Change {
   /** The parts by their positions. */
   changed: Record<number, Part>;
   metadata?: unknown;
+  /** That of the step's call of a model. */
+  usage?: Usage;
   /** True if the answer is final with this change. */
   isLast?: boolean;
   isStopped?: boolean;
@@ -66,24 +76,31 @@ export class StoredAnswer {
     this.#write({ ...abandoned(this.message), unfinished: undefined, shared: undefined }, true);
   }
 
+  /** Stores an error with the acknowledgement of the job. */
+  decline(text: string): void {
+    this.job.write(this.#errorSql(), [this.job.row.id, text]);
+  }
+
   /** Stores an error at once. It is no step, so that the job can fail again after a redrive. */
   async fail(text: string): Promise<void> {
     const { lease } = Job.internals(this.job);
-    const sql = `
+    const write = statement(this.#errorSql(), [this.job.row.id, text], this.job.user);
+    await lease.write(write, lease.span.traceparent);
+  }
+
+  #errorSql(): string {
+    return `
       INSERT INTO ${this.#table} (id, chat_id, author, reply_to, body, error)
       SELECT id || '-answer', chat_id, 'agent', id, '', $2 FROM ${this.#table} WHERE id = $1
       ON CONFLICT (id) DO UPDATE SET error = excluded.error`;
-    await lease.write(
-      statement(sql, [this.job.row.id, text], this.job.user),
-      lease.span.traceparent,
-    );
   }
 
-  #after({ changed, metadata = this.message.metadata, isLast }: Change): ChatMessage {
+  #after({ changed, metadata = this.message.metadata, isLast, usage: added }: Change): ChatMessage {
     const parts = Object.assign([...this.message.parts], changed);
     const unfinished = isLast ? undefined : (this.message.unfinished ?? 0) + 1;
     const shared = !isLast && this.job.user === undefined ? true : undefined;
-    return defined({ ...this.message, parts, metadata, unfinished, shared });
+    const usage = added ? [...(this.message.usage ?? []), added] : this.message.usage;
+    return defined({ ...this.message, parts, metadata, usage, unfinished, shared });
   }
 
   /** A question that has been deleted gets no row. After a redrive, this removes the error. */

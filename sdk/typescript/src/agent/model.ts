@@ -1,109 +1,65 @@
 // One call of the model. The AI SDK checks the inputs and decides on approvals, but runs no tool.
 
-import type { ModelMessage, TextStreamPart, Tool, ToolSet, UIMessage } from "ai";
+import type { LanguageModelUsage, streamText, TextStreamPart, Tool, ToolSet } from "ai";
 
-import type { MessageRow } from "../chat/table.js";
-import { wellFormedTurns } from "../chat/turns.js";
-import { Reject, RetryLater } from "../errors.js";
-import type { Job } from "../job.js";
-import { approvalOf, failed, isRecord, type ChatMessage, type Part } from "../parts.js";
+import { defined, DELTAS, type Part, type Usage } from "../parts.js";
+import { json, repaired } from "../values.js";
 import { after, onAbort } from "../waiting.js";
-import type { Library } from "./library.js";
-import { valueFor, type Options } from "./options.js";
+import { modelFailure, showable } from "./failures.js";
+import type { Context } from "./options.js";
+import { sizeOf } from "./shorten.js";
 
-/** What the calls of one run of a job share. */
-export interface Context {
-  ai: Library;
-  job: Job<MessageRow>;
-  options: Options;
-  tools: ToolSet;
-}
+export type Request = Parameters<typeof streamText<ToolSet>>[0];
+type Refine = (input: unknown) => unknown;
 
-/** The statuses below 500 after which another attempt can succeed. */
-const TRANSIENT_STATUSES = [408, 409, 429];
 /** The providers' own finish reasons that report a failure. Others, such as `eos`, do not. */
 const FAILED_FINISH = /error|abort|cancel|fail|timeout|insufficient/i;
-const UNREADABLE = { type: "text", value: "(The tool has run, but its result is lost.)" } as const;
-const harmless = new WeakSet<Error>();
-
-/** Marks an error whose own text users may see. */
-export function showable(error: Error): Error {
-  harmless.add(error);
-  return error;
-}
-
-export function textForUser(error: unknown): string {
-  return harmless.has(error as Error) ? (error as Error).message : "the agent has failed";
-}
-
-export async function toPrompt(
-  { ai, tools }: Context,
-  history: ChatMessage[],
-  answer: ChatMessage,
-): Promise<ModelMessage[]> {
-  const convert = (messages: ChatMessage[], known: ToolSet): Promise<ModelMessage[]> => {
-    const turns = messages.map((it) => ({ ...it, parts: wellFormedTurns(it.parts.map(settled)) }));
-    return ai.convertToModelMessages(turns as UIMessage[], { tools: known });
-  };
-  const tolerant = Object.entries(tools).map(([name, tool]) => [name, tolerating(tool)] as const);
-  const earlier = await convert(history, Object.fromEntries(tolerant));
-  return [...earlier, ...(await convert([answer], tools))];
-}
-
-/** A result that its tool cannot convert, as after a deploy, must not fail all later questions. */
-function tolerating(tool: Tool): Tool {
-  if (!tool.toModelOutput) return tool;
-  const toModelOutput: Tool["toModelOutput"] = async (call) => {
-    try {
-      return (await tool.toModelOutput?.(call)) ?? UNREADABLE;
-    } catch {
-      return UNREADABLE;
-    }
-  };
-  return { ...tool, toModelOutput };
-}
-
-/** Removes the approval of a call, so that the AI SDK does not act on it. */
-function settled(part: Part): Part {
-  const approval = approvalOf(part);
-  if (!approval || part.providerExecuted) return part;
-  if (approval.approved !== false) return { ...part, approval: undefined };
-  return failed(part, `The call was denied. ${approval.reason ?? ""}`.trim());
-}
+/** For a call whose provider has reported no usage. */
+const CHARACTERS_PER_TOKEN = 4;
 
 export class ModelCall {
-  /** By the ids of calls, the model's inputs from which a schema has made more than JSON. */
+  /** By the ids of calls, the inputs as the model has written them. */
   readonly rawInputs: Record<string, unknown> = {};
   /** The finish reason if the model was cut off, such as `length`. Its calls must not run then. */
   cutBy: string | undefined;
+  /** True if the provider has paused a long turn, which the next call continues. */
+  isPaused = false;
   readonly #rawByParsed = new Map<unknown, unknown>();
   /** By the model's id, that of the latest call which has had it. */
   readonly #ids = new Map<string, string>();
   /** The ids of the calls whose inputs have ended. */
   readonly #complete = new Set<string>();
+  #hasStarted = false;
+  #outputCharacters = 0;
+  #reported: { model: string; usage: LanguageModelUsage } | undefined;
 
-  constructor(private readonly context: Context) {}
+  constructor(
+    private readonly context: Context,
+    private readonly request: Request,
+  ) {}
 
   /** Yields the chunks of one turn. Throws unless the model finishes it. */
-  async *chunks(messages: ModelMessage[]): AsyncGenerator<{ type: string }> {
+  async *chunks(): AsyncGenerator<Part> {
     const { ai, job, options, tools } = this.context;
     const ending = new AbortController();
     const stalled = showable(new Error(`the model has sent nothing for ${options.stallSeconds} s`));
     const ignoreJob = onAbort(job.signal, (reason) => ending.abort(reason));
     let stopTimer: (() => void) | undefined;
     try {
-      const reader = (await this.#start(messages, ending.signal)).getReader();
+      const reader = this.#start(ending.signal).getReader();
       for (let isFinished = false; ;) {
         const { value: part } = await new Promise<{ value?: TextStreamPart<ToolSet> }>(
           (resolve, reject) => {
             stopTimer = after(options.stallSeconds, () => reject(stalled));
-            reader.read().then(resolve, (error: unknown) => reject(this.#failure(error)));
+            reader.read().then(resolve, (error: unknown) => reject(modelFailure(job, error)));
           },
         );
         stopTimer?.();
         if (!part && isFinished) return;
         this.#note(part);
-        const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true });
+        const chunk: Part | undefined = ai.toUIMessageChunk(part, { tools, sendSources: true });
+        const delta = chunk?.[DELTAS[chunk.type] ?? ""];
+        if (typeof delta === "string") this.#outputCharacters += delta.length;
         if (chunk) yield this.#withOwnId(chunk);
         if (part.type === "tool-call") this.#noteCall(part.toolCallId, part.input);
         isFinished ||= part.type === "finish";
@@ -115,39 +71,66 @@ export class ModelCall {
     }
   }
 
-  async #start(
-    messages: ModelMessage[],
-    abortSignal: AbortSignal,
-  ): Promise<ReadableStream<TextStreamPart<ToolSet>>> {
-    const { ai, job, options, tools } = this.context;
-    const declared = Object.entries(tools).map(([name, it]) => [name, this.#declared(it)]);
-    return ai.streamText({
+  /** Gives the usage of a finished or stopped call to `onUsage`, and returns it. */
+  async reportUsage(): Promise<Usage | undefined> {
+    if (!this.#hasStarted) return undefined;
+    const { model, messages = [], instructions = "" } = this.request;
+    const { inputTokens, outputTokens, ...details } = this.#reported?.usage ?? {};
+    const tokens = (characters: number): number => Math.ceil(characters / CHARACTERS_PER_TOKEN);
+    const usage = defined<Usage>({
+      model: this.#reported?.model || (typeof model === "string" ? model : model.modelId),
+      inputTokens: inputTokens ?? tokens(sizeOf(messages) + json(instructions).length),
+      outputTokens: outputTokens ?? tokens(this.#outputCharacters),
+      cachedInputTokens:
+        (details as LanguageModelUsage).inputTokenDetails?.cacheReadTokens || undefined,
+      reasoningTokens:
+        (details as LanguageModelUsage).outputTokenDetails?.reasoningTokens || undefined,
+      estimated: inputTokens === undefined || outputTokens === undefined || undefined,
+    });
+    await this.context.options.onUsage?.({ ...usage }, this.context.job);
+    return usage;
+  }
+
+  #start(abortSignal: AbortSignal): ReadableStream<TextStreamPart<ToolSet>> {
+    const { tools = {}, experimental_refineToolInput: refiners = {} } = this.request;
+    const declared = Object.entries(tools).map(([name, it]) => [name, this.#declared(it)] as const);
+    const refining = Object.entries(refiners).map(
+      ([name, it]) => [name, it && this.#refining(it)] as const,
+    );
+    this.#hasStarted = true;
+    return this.context.ai.streamText({
       // The consumer group repeats a failed attempt, and the worker reports its error.
       maxRetries: 0,
       onError: () => undefined,
-      ...(await valueFor(job, options.settings)),
-      model: await valueFor(job, options.model),
-      instructions: await valueFor(job, options.instructions),
-      tools: Object.fromEntries(declared) as ToolSet,
-      toolApproval: options.toolApproval,
+      ...this.request,
+      tools: Object.fromEntries(declared),
+      experimental_refineToolInput: Object.fromEntries(refining),
       stopWhen: () => true,
-      messages,
       abortSignal,
     }).stream;
   }
 
   /** Returns a tool that cannot run, and whose schema remembers the inputs that it has parsed. */
-  #declared(tool: Tool): object {
+  #declared(tool: Tool): Tool {
     const { ai } = this.context;
     const schema = ai.asSchema<unknown>(tool.inputSchema);
     const inputSchema = ai.jsonSchema(() => schema.jsonSchema, {
       validate: async (value) => {
+        const raw = structuredClone(value);
         const result = (await schema.validate?.(value)) ?? { success: true, value };
-        if (result.success && !isJson(result.value)) this.#rawByParsed.set(result.value, value);
+        if (result.success) this.#rawByParsed.set(result.value, raw);
         return result;
       },
     });
-    return { ...tool, inputSchema, execute: undefined };
+    return { ...tool, inputSchema, execute: undefined } as Tool;
+  }
+
+  #refining(refine: Refine): Refine {
+    return async (parsed) => {
+      const refined = await refine(parsed);
+      this.#rawByParsed.set(refined, this.#rawByParsed.get(parsed));
+      return refined;
+    };
   }
 
   /** Renames a call whose id an earlier call of this turn has, because it would replace that. */
@@ -163,38 +146,30 @@ export class ModelCall {
   #noteCall(given: string, input: unknown): void {
     const id = this.#ids.get(given) ?? given;
     this.#complete.add(id);
-    if (this.#rawByParsed.has(input)) this.rawInputs[id] = this.#rawByParsed.get(input);
+    if (this.#rawByParsed.has(input)) this.rawInputs[id] = wellFormed(this.#rawByParsed.get(input));
   }
 
   #note(part: TextStreamPart<ToolSet> | undefined): asserts part {
-    if (!part) throw this.#failure("its stream has no end");
-    if (part.type === "error") throw this.#failure(part.error);
-    if (part.type === "abort") throw this.#failure(part.reason);
+    const { job } = this.context;
+    if (!part) throw modelFailure(job, "its stream has no end");
+    if (part.type === "error") throw modelFailure(job, part.error);
+    if (part.type === "abort") throw modelFailure(job, part.reason);
+    if (part.type === "finish-step") {
+      this.#reported = { model: part.response.modelId, usage: part.usage };
+    }
     if (part.type !== "finish") return;
     const { finishReason: reason, rawFinishReason: raw } = part;
     // The AI SDK makes a finish up if the provider has sent none.
     const isBroken = reason === "other" && (!raw || FAILED_FINISH.test(raw));
-    if (reason === "error" || isBroken) throw this.#failure(raw ?? "no finish");
-    if (reason !== "stop" && reason !== "tool-calls") this.cutBy = reason;
-  }
-
-  /** Returns the error that ends the attempt. Only its cause has the provider's details. */
-  #failure(cause: unknown): Error {
-    const { APICallError, RetryError } = this.context.ai;
-    const last = RetryError.isInstance(cause) ? cause.lastError : cause;
-    if (last instanceof RetryLater || last instanceof Reject) return last;
-    const { statusCode: status = 0, responseHeaders } = APICallError.isInstance(last) ? last : {};
-    if (status < 400) return showable(new Error("the model has failed", { cause }));
-    const seconds = Number(responseHeaders?.["retry-after"]);
-    if (status === 429 && seconds > 0) return new RetryLater(seconds);
-    const Class = status < 500 && !TRANSIENT_STATUSES.includes(status) ? Reject : Error;
-    return showable(new Class(`the model's server responded with HTTP ${status}`, { cause }));
+    if (reason === "error" || isBroken) throw modelFailure(job, raw ?? "no finish");
+    this.isPaused = raw === "pause_turn";
+    if (reason !== "stop" && reason !== "tool-calls" && !this.isPaused) this.cutBy = reason;
   }
 }
 
-/** Returns true if a value is the same after it has been stored. */
-function isJson(value: unknown): boolean {
-  if (Array.isArray(value)) return value.every(isJson);
-  if (!isRecord(value)) return !["bigint", "function"].includes(typeof value);
-  return Object.getPrototypeOf(value) === Object.prototype && Object.values(value).every(isJson);
+/** Replaces each half of a character in a value, because no column accepts one. */
+export function wellFormed(value: unknown, stringify = json): unknown {
+  return JSON.parse(stringify(value ?? null), (_, each: unknown) =>
+    typeof each === "string" ? repaired(each) : each,
+  );
 }

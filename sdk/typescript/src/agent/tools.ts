@@ -1,27 +1,45 @@
 // Runs one call of a tool as a step.
 
-import type { ModelMessage, Tool } from "ai";
+import type { FlexibleSchema, ModelMessage, Tool } from "ai";
 
-import { DuetError, Reject, RetryLater } from "../errors.js";
+import { DuetError, Reject } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
-import { failed, type Part } from "../parts.js";
+import { approvalOf, defined, failed, type Part } from "../parts.js";
 import { jsonWithBytes, repaired } from "../values.js";
 import type { StoredAnswer } from "./answer.js";
-import type { Context } from "./model.js";
+import { causesOf, isVerdict } from "./failures.js";
+import { wellFormed } from "./model.js";
+import type { Context, Settings } from "./options.js";
 
 /** The name of a step has at most 256 bytes, so a longer id of a call is cut. */
 const ID_MAX_CHARACTERS = 64;
 /** The rest of the text of a tool's error is left out. */
 const ERROR_MAX_CHARACTERS = 2000;
+/**
+ * The SQLSTATEs of a statement that does not fit the schema: an unknown or ill-typed name, but not
+ * a missing privilege, and a column that demands a value.
+ */
+const SCHEMA_STATES = /^(42(?!501)|3F000|23502)/;
+
+/** The settings of a turn, with the messages that its model has got. */
+export type ToolSettings = Settings & { messages: ModelMessage[] };
 
 export interface ToolCall {
   /** The position of its part in the answer. */
   at: number;
   idempotencyKey: string;
-  /** The model's input, if the part does not have all that the schema makes of it. */
+  /** The input as the model has written it. The steps of release b694e21f have only some. */
   rawInput: unknown;
-  prompt: () => Promise<ModelMessage[]>;
+  settings: () => Promise<ToolSettings>;
+}
+
+/** Returns a call in the form that the AI SDK gives to its callbacks. */
+export function callOf(part: Part): Part & { toolName: string; toolCallId: string } {
+  const { type, toolCallId, input, providerExecuted } = part;
+  const toolName = (part.toolName as string | undefined) ?? type.slice("tool-".length);
+  const flags = defined({ providerExecuted, dynamic: type === "dynamic-tool" || undefined });
+  return { type: "tool-call", toolCallId: toolCallId as string, toolName, input, ...flags };
 }
 
 /** Stores the result of a call with its writes, or else its error without them. */
@@ -35,20 +53,25 @@ export async function runTool(
   let [hasBegun, hasReturned] = [false, false];
   try {
     await answer.step(name, async () => {
-      const messages = await call.prompt();
+      const settings = await call.settings();
       context.job.signal.throwIfAborted();
       hasBegun = true;
-      const result = await execute(context, part, call, messages);
+      const result = await execute(context, part, call, settings);
       hasReturned = true;
-      const output: unknown = JSON.parse(jsonWithBytes(result ?? null), (_, value: unknown) =>
-        typeof value === "string" ? repaired(value) : value,
-      );
+      const output = wellFormed(result, jsonWithBytes);
       return { changed: { [call.at]: { ...part, state: "output-available", output } } };
     });
   } catch (error) {
     const { lease, steps } = Job.internals(context.job);
     await steps.postpone(error);
     if (!hasBegun || context.job.signal.aborted || endsAttempt(error)) throw error;
+    const subject = `the tool ${callOf(part).toolName}`;
+    const misfits = (cause: Record<string, unknown>): boolean =>
+      lease.refusedSteps.has(cause) && SCHEMA_STATES.test(String(cause.sqlstate));
+    if (context.options.deadLetterOnSchemaError && causesOf(error).some(misfits)) {
+      throw new Reject(`a write of ${subject} does not fit the schema`, { cause: error });
+    }
+    lease.report(subject, error);
     const reason = isA(error, Error) ? String(error.message) : describe(error);
     const text = hasReturned ? `The tool has run, but nothing could be stored: ${reason}` : reason;
     const shown = repaired(text.slice(0, ERROR_MAX_CHARACTERS)) || "The tool has failed.";
@@ -61,29 +84,56 @@ export async function runTool(
 
 function endsAttempt(error: unknown): boolean {
   if (isA(error, DuetError)) return error.retryable || error.maybeApplied;
-  return isA(error, RetryLater) || isA(error, Reject);
+  return isVerdict(error);
 }
 
 async function execute(
-  { ai, job, tools }: Context,
+  context: Context,
   part: Part,
   { idempotencyKey, rawInput }: ToolCall,
-  messages: ModelMessage[],
+  settings: ToolSettings,
 ): Promise<unknown> {
-  const name = (part.toolName as string | undefined) ?? part.type.slice("tool-".length);
-  const tool: Tool | undefined = tools[name];
-  if (!tool?.execute) throw new Error(`The tool ${name} cannot run in the worker.`);
-  const parsed =
-    rawInput === undefined ? undefined : await ai.asSchema(tool.inputSchema).validate?.(rawInput);
-  if (parsed?.success === false) throw parsed.error;
-  const context = { job, idempotencyKey };
-  const toolCallId = part.toolCallId as string;
-  const options = { ...context, context, toolCallId, messages, abortSignal: job.signal };
-  let result: unknown = tool.execute(parsed ? parsed.value : structuredClone(part.input), options);
+  const [{ job, tools }, { toolName, toolCallId }] = [context, callOf(part)];
+  const tool: Tool | undefined = tools[toolName];
+  if (!tool?.execute) throw new Error(`The tool ${toolName} cannot run in the worker.`);
+  const raw = rawInput === undefined ? rawInputOf(part) : rawInput;
+  let input = structuredClone(part.input);
+  if (raw !== undefined) {
+    const refine = settings.experimental_refineToolInput?.[toolName] ?? ((it: unknown) => it);
+    input = await refine(await parsed(context, tool.inputSchema, structuredClone(raw)));
+  }
+  const own = { job, idempotencyKey };
+  const given = (settings.toolsContext as Record<string, object> | undefined)?.[toolName];
+  // A schema may describe only the given fields, or the agent's too.
+  const checked = await parsed(context, tool.contextSchema, given).catch(
+    () => given && parsed(context, tool.contextSchema, { ...given, ...own }),
+  );
+  const { messages, experimental_sandbox } = settings;
+  const options = { ...own, toolCallId, messages, experimental_sandbox, abortSignal: job.signal };
+  let result: unknown = tool.execute(input, {
+    ...options,
+    context: { ...(checked as object), ...own },
+  });
   if (Symbol.asyncIterator in Object(result)) {
     const results = result as AsyncIterable<unknown>;
     result = undefined;
     for await (const each of results) result = each;
   }
   return result;
+}
+
+/** An approval has the model's input if the schema has changed it. Other calls do not tell. */
+function rawInputOf(part: Part): unknown {
+  const approval = approvalOf(part);
+  return approval && ("inputSchemaInput" in approval ? approval.inputSchemaInput : part.input);
+}
+
+async function parsed(
+  { ai }: Context,
+  schema: FlexibleSchema<unknown> | undefined,
+  value: unknown,
+): Promise<unknown> {
+  const result = schema && (await ai.asSchema(schema).validate?.(value));
+  if (result?.success === false) throw result.error;
+  return result ? result.value : value;
 }

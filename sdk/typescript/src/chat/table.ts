@@ -38,6 +38,8 @@ export interface Tables {
   tokens: string;
   /** Its key must be the id of the chat. Default: `questions` in the namespace of `messages`. */
   topic?: string;
+  /** The table for `summarize: true` of an agent. */
+  summaries?: string;
 }
 
 /** Returns the name of the signal with the response to a request for approval. */

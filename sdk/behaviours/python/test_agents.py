@@ -320,7 +320,7 @@ def test_an_agent_builds_a_valid_history_from_untrusted_rows(alice, llm, serve):
     others = [
         f"{llm.url}/a.png",
         "data:image/png;base64,?",
-        "data:a/zip,a",
+        "data:a/zip,PK%03%04",
         "data:," + "y" * 100_001,
     ]
     files = [{"type": "file", "mediaType": "image/png", "url": url} for url in readable + others]

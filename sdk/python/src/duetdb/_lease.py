@@ -87,6 +87,8 @@ class Lease:
         self.fatal: list[Exception] = []
         #: The JSON that the handler of a child has returned.
         self.result: str | None = None
+        #: The delay after a failed attempt, if it replaces the backoff of the group.
+        self.retry_seconds: float | None = None
         #: True once this run has committed a step.
         self.has_progressed = False
         self._at_interrupt: set[Callable[[], None]] = set()
@@ -319,6 +321,8 @@ class Lease:
         options = await self._group_options()
         if self._is_hopeless(reason, options):
             details["reject"] = True
+        elif self.retry_seconds:
+            details["delay_ms"] = round(min(self.retry_seconds, _DELAY_MAX_SECONDS) * 1000)
         elif not options.get("backoff_ms") and not options.get("max_deliveries"):
             seconds = 2 ** min(self.message["deliveries"] - 1, 9)
             details["delay_ms"] = min(seconds, _BACKOFF_MAX_SECONDS) * 1000

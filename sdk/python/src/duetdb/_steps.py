@@ -114,6 +114,8 @@ class Steps:
         self.stopping = asyncio.Event()
         #: True once a stop has prevented a step. The job then returns, whatever the handler does.
         self.has_stopped = False
+        #: The latest error with which the commit of a step has failed.
+        self.refusal: Error | None = None
 
     def begin_handler(self) -> None:
         """Notes that the current thread or task is the handler's."""
@@ -246,6 +248,11 @@ class Steps:
         """Returns the result that an earlier run has stored, or None. A step must have returned."""
         return self._stored.get(name, {}).get("result")
 
+    async def is_stored(self, name: str) -> bool:
+        """Returns true if an earlier run has stored this step."""
+        await self._read()
+        return name in self._stored
+
     async def _finish_woken(self, wait: Wait) -> None:
         """Lets the wait that has woken the job win against a step that has not begun."""
         async with self._order.requests:
@@ -294,6 +301,7 @@ class Steps:
         try:
             return await self._store(step, text, commit)
         except Error as error:
+            self.refusal = error
             # A request can also be too large to reach the check of its result.
             if _exceeds_limit(error) or len(text) > RESULT_MAX_BYTES:
                 self._lease.incurable.append(error)

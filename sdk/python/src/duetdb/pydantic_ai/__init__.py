@@ -7,6 +7,9 @@ if find_spec("pydantic_ai") is None:
 
 from ._agent import chat_agent
 from ._answer import Tables
+from ._failures import Decline
+from ._summary import Summarize
 from ._tools import ToolCall, tool_call
+from ._usage import Usage
 
-__all__ = ["Tables", "ToolCall", "chat_agent", "tool_call"]
+__all__ = ["Decline", "Summarize", "Tables", "ToolCall", "Usage", "chat_agent", "tool_call"]

@@ -1,42 +1,28 @@
-"""The handler. pydantic-ai runs its own loop, and its hooks lead each call through a step."""
+"""The handler: its options, and how an answer ends."""
 
-import inspect
+import logging
 import math
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
-from typing import Any, TypeAlias
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any
 
-from pydantic_ai import (
-    Agent,
-    DeferredToolRequests,
-    DeferredToolResults,
-    RunContext,
-    ToolDefinition,
-    UsageLimits,
-)
+from pydantic_ai import DeferredToolRequests
 from pydantic_ai.agent import AbstractAgent
-from pydantic_ai.capabilities import (
-    AbstractCapability,
-    CapabilityOrdering,
-    RawToolArgs,
-    ReinjectSystemPrompt,
-    WrapModelRequestHandler,
-    WrapToolExecuteHandler,
-)
-from pydantic_ai.exceptions import ModelHTTPError, ToolFailed
-from pydantic_ai.messages import ModelResponse, ToolCallPart, ToolResultEvent
-from pydantic_ai.models import ModelRequestContext
-from pydantic_graph import End
+from pydantic_ai.messages import ModelMessage
+from pydantic_ai.models import Model
 
-from .._errors import Cancelled, Reject, RetryLater
+from .._errors import Cancelled
 from .._job import AsyncJob
-from ._answer import Answer, Tables
-from ._history import conversation
-from ._model import ModelSteps, check_complete
+from ._answer import Answer, Tables, awaited
+from ._failures import UNEXPLAINED, Decline, delay_of, explain, reason_of
+from ._history import History, earlier_rows, in_order
+from ._model import ModelSteps
+from ._run import AnyAgent, Outer, converse
+from ._shorten import fitted
+from ._summary import Summaries, Summarize
 from ._tools import ToolSteps
+from ._usage import Usage
 
-AnyAgent: TypeAlias = AbstractAgent[Any, Any]
+log = logging.getLogger("duetdb")
 
 # The most turns and earlier messages that the options can ask for.
 _COUNT_MAX = 1000
@@ -54,17 +40,21 @@ def chat_agent(
     history_characters: int = 200_000,
     approval_timeout_seconds: float = 86400,
     stall_seconds: float = 120,
-    on_error: Callable[[Exception], str] = lambda _: "An error occurred.",
+    on_error: Callable[[Exception], str] = explain,
+    on_usage: Callable[[Usage, AsyncJob], object] | None = None,
+    summarize: Summarize | bool = False,
+    dead_letter_on_schema_error: bool = False,
 ) -> Callable[[AsyncJob], Awaitable[None]]:
     """Returns a handler for `AsyncClient.worker` that answers each question with the agent.
 
     `deps`, and `agent` if it is a function, are called in each run of a job, and can be async.
     `on_error` returns the text that the user sees when a tool or the last attempt has failed.
+    `on_usage` gets the tokens of each call of a model, and can be async. Its writes commit once.
     """
     if not (isinstance(agent, AbstractAgent) or callable(agent)):
         raise TypeError(f"agent must be an Agent or a function, not {type(agent).__name__}")
-    if not (callable(deps) and callable(on_error)):
-        raise TypeError("deps and on_error must be functions")
+    if not (callable(deps) and callable(on_error) and (on_usage is None or callable(on_usage))):
+        raise TypeError("deps, on_error and on_usage must be functions")
     names = tables if isinstance(tables, Mapping) else {}
     if not all(isinstance(names.get(each), str) for each in ("messages", "tokens")):
         raise TypeError("tables must be a dict with the names of `messages` and `tokens`")
@@ -73,157 +63,96 @@ def chat_agent(
     _check_range("history_characters", history_characters, 0, math.inf)
     _check_range("approval_timeout_seconds", approval_timeout_seconds, 0.0, _WAIT_MAX_SECONDS)
     _check_range("stall_seconds", stall_seconds, 0.001, _WAIT_MAX_SECONDS)
+    summaries = _summary_settings(summarize, tables)
+    warned: set[str] = set()
+
+    def warn(chosen: AnyAgent) -> None:
+        for name, why in _ineffective_settings(chosen):
+            if name not in warned:
+                warned.add(name)
+                log.warning("the agent's setting %s has no effect in chat_agent: %s", name, why)
+
+    async def earlier(answer: Answer, history: History, chosen: AnyAgent) -> list[ModelMessage]:
+        if summaries:
+            limits = (history_messages, history_characters, stall_seconds)
+            return await Summaries(answer, summaries, chosen.model, *limits).history(history)
+        rows = await earlier_rows(answer.job, tables["messages"], history_messages)
+        return fitted(in_order(await history.messages(rows)), history_characters)
+
+    async def respond(answer: Answer) -> None:
+        job, history = answer.job, History(answer.job, tables["messages"])
+        chosen = agent if isinstance(agent, AbstractAgent) else await awaited(agent(job))
+        warn(chosen)
+        dependencies = await awaited(deps(job))
+        question = await history.question()
+        messages = await earlier(answer, history, chosen)
+        tools = ToolSteps(answer, approval_timeout_seconds, on_error, dead_letter_on_schema_error)
+        outer = Outer(answer, ModelSteps(answer, stall_seconds), tools)
+        await converse(chosen, dependencies, messages, question, outer, max_turns)
 
     async def handle(job: AsyncJob) -> None:
-        job._steps.stops_between = True
-        answer = Answer(job, tables)
-        tools = ToolSteps(answer, approval_timeout_seconds, on_error)
-        durable = _Durable(answer, ModelSteps(answer, stall_seconds), tools)
-        try:
-            if not await answer.is_wanted():
-                return
-            chosen = agent if isinstance(agent, AbstractAgent) else await _awaited(agent(job))
-            await _converse(
-                chosen,
-                await _awaited(deps(job)),
-                durable,
-                max_turns,
-                history_messages,
-                history_characters,
-            )
-        except Cancelled:
-            answer.finish(is_stopped=True)
-        except Exception as error:
-            reason = await job._steps.postponed(error) or _reason(error)
-            if await job._lease.gives_up(reason):
-                await answer.fail(on_error(error) or "An error occurred.")
-            if reason is error:
-                raise
-            raise reason from error
-        else:
-            answer.finish(is_stopped=False)
+        await _end(Answer(job, tables, on_usage), respond, on_error)
 
     return handle
 
 
-@dataclass
-class _Durable(AbstractCapability[Any]):
-    """The hooks of one run."""
-
-    answer: Answer
-    model_steps: ModelSteps
-    tool_steps: ToolSteps
-
-    def get_ordering(self) -> CapabilityOrdering:
-        # A step must store what the agent's own hooks have made of a result.
-        return CapabilityOrdering(position="outermost")
-
-    async def wrap_model_request(
-        self,
-        ctx: RunContext[Any],
-        *,
-        request_context: ModelRequestContext,
-        handler: WrapModelRequestHandler,
-    ) -> ModelResponse:
-        return await self.model_steps.request(partial(handler, request_context))
-
-    async def after_model_request(
-        self, ctx: RunContext[Any], *, request_context: ModelRequestContext, response: ModelResponse
-    ) -> ModelResponse:
-        check_complete(request_context.model, response)
-        return response
-
-    async def before_tool_validate(
-        self,
-        ctx: RunContext[Any],
-        *,
-        call: ToolCallPart,
-        tool_def: ToolDefinition,
-        args: RawToolArgs,
-    ) -> RawToolArgs:
-        if self.answer.cut_by:
-            raise ToolFailed("The call was cut off, and has not run.")
-        return args
-
-    async def wrap_tool_execute(
-        self,
-        ctx: RunContext[Any],
-        *,
-        call: ToolCallPart,
-        tool_def: ToolDefinition,
-        args: dict[str, Any],
-        handler: WrapToolExecuteHandler,
-    ) -> Any:
-        return await self.tool_steps.execute(call, partial(handler, args), ctx.tool_call_approved)
-
-
-@dataclass
-class _AskUser(AbstractCapability[Any]):
-    """Asks the user for the approvals that the agent's own hooks have left open."""
-
-    tool_steps: ToolSteps
-
-    def get_ordering(self) -> CapabilityOrdering:
-        return CapabilityOrdering(position="innermost")
-
-    async def handle_deferred_tool_calls(
-        self, ctx: RunContext[Any], *, requests: DeferredToolRequests
-    ) -> DeferredToolResults:
-        if requests.calls:
-            raise Reject(f"the tool {requests.calls[0].tool_name} must run in the worker")
-        return await self.tool_steps.approve(requests.approvals)
-
-
-async def _converse(
-    agent: AnyAgent,
-    deps: object,
-    durable: _Durable,
-    max_turns: int,
-    history_messages: int,
-    history_characters: int,
+async def _end(
+    answer: Answer,
+    respond: Callable[[Answer], Awaitable[None]],
+    on_error: Callable[[Exception], str],
 ) -> None:
-    answer, tools, turns = durable.answer, durable.tool_steps, 0
-    history, question = await conversation(
-        answer.job, answer.tables["messages"], history_messages, history_characters
-    )
-    with agent.parallel_tool_call_execution_mode("sequential"):
-        async with agent.iter(
-            question,
-            message_history=history,
-            deps=deps,
-            capabilities=[durable, _AskUser(tools), ReinjectSystemPrompt(id=None)],
-            retries={"tools": max_turns},
-            usage_limits=UsageLimits(request_limit=None),
-            infer_name=False,
-        ) as run:
-            node = run.next_node
-            while not isinstance(node, End):
-                if Agent.is_model_request_node(node):
-                    if (turns := turns + 1) > max_turns:
-                        raise Reject(f"the model has not finished within {max_turns} turns")
-                    turn_id, calls = await durable.model_steps.turn(partial(node.stream, run.ctx))
-                    await tools.begin_turn(turn_id, calls)
-                elif Agent.is_call_tools_node(node):
-                    async with node.stream(run.ctx) as events:
-                        async for event in events:
-                            if isinstance(event, ToolResultEvent):
-                                await tools.note_result(event.part)
-                node = await run.next(node)
+    """Lets the agent respond, and stores how that has ended."""
+    job = answer.job
+    job._steps.stops_between = True
+    try:
+        if not await answer.is_wanted():
+            return
+        await respond(answer)
+    except Cancelled:
+        await answer.finish(is_stopped=True)
+    except Decline as decline:
+        await answer.fail(str(decline) or UNEXPLAINED)
+    except Exception as error:
+        reason = await job._steps.postponed(error) or reason_of(error)
+        if await job._lease.gives_up(reason):
+            await answer.fail(on_error(error) or UNEXPLAINED)
+        if reason is not error:
+            raise reason from error
+        job._lease.retry_seconds = delay_of(error)
+        raise
+    else:
+        await answer.finish(is_stopped=False)
 
 
-def _reason(error: Exception) -> Exception:
-    """Returns the exception with which the job's message returns to its group."""
-    if isinstance(error, ModelHTTPError):
-        status = error.status_code
-        if status == 429 and error.retry_after is not None:
-            return RetryLater(max(error.retry_after, 1))
-        if 400 <= status < 500 and status not in (408, 409, 429):
-            return Reject("the provider has refused the request")
-    return error
+def _ineffective_settings(agent: AnyAgent) -> Iterator[tuple[str, str]]:
+    """Yields names and reasons. pydantic-ai has no public way to read some of these settings."""
+    inner = getattr(agent, "wrapped", agent)
+    outputs: Any = agent.output_type
+    if getattr(inner, "_max_tool_retries", 1) != 1:
+        yield "retries", "max_turns limits the retries of tools; those of outputs apply"
+    if getattr(inner, "_max_tool_concurrency", None) not in (None, 1):
+        yield "max_tool_concurrency", "tools run one after the other"
+    if agent.event_stream_handler:
+        yield "event_stream_handler", "use the capability ProcessEventStream"
+    if isinstance(outputs, list | tuple) and DeferredToolRequests in outputs:
+        yield "DeferredToolRequests", "the handler asks the user, and the run goes on"
+    if getattr(agent.root_capability, "_has_on_node_run_error", False):
+        yield "on_node_run_error", "use on_model_request_error or on_tool_execute_error"
 
 
-async def _awaited(value: object) -> Any:
-    return await value if inspect.isawaitable(value) else value
+def _summary_settings(summarize: Summarize | bool, tables: Tables) -> Summarize | None:
+    if summarize in (False, None):
+        return None
+    given: Any = {"table": tables.get("summaries")} if summarize is True else summarize
+    kinds: dict[str, Any] = {"table": str, "model": Model | str, "instructions": str}
+    is_named = isinstance(given, Mapping) and "table" in given
+    if not (is_named and all(isinstance(given[name], kinds.get(name, ())) for name in given)):
+        raise TypeError(
+            "summarize must be a dict with `table`, and optionally `model` and `instructions`; "
+            "or True if tables has `summaries`"
+        )
+    settings: Summarize = given
+    return settings
 
 
 def _check_range(name: str, value: float, least: float, most: float) -> None:

@@ -1,11 +1,18 @@
 """The row of an answer. Each step of the agent stores it together with the step's result."""
 
-from collections.abc import Iterable
-from typing import TypedDict
+import inspect
+import logging
+from collections.abc import Callable, Iterable
+from typing import Any, NotRequired, TypedDict
 
 from .._job import AsyncJob
+from .._json import join_surrogates
 from .._parts import ChatMessage, MessageBuilder, Part, empty_message, ended, text_of
 from .._sql import Statement, qualified, statement
+from ._output import without_draft
+from ._usage import Usage
+
+log = logging.getLogger("duetdb")
 
 # The id follows from the question, so there is one answer. A deleted question gets none.
 _REPLY = """
@@ -24,17 +31,26 @@ class Tables(TypedDict):
 
     messages: str
     tokens: str
+    #: For `summarize=True`.
+    summaries: NotRequired[str]
 
 
 class Answer:
     """The message so far. A later run builds it again from the results of the steps."""
 
-    def __init__(self, job: AsyncJob, tables: Tables) -> None:
+    def __init__(
+        self, job: AsyncJob, tables: Tables, on_usage: Callable[[Usage, AsyncJob], object] | None
+    ) -> None:
         self.job = job
         self.tables = tables
         self.message = empty_message()
         #: The finish reason of the latest turn, if that was cut off.
         self.cut_by: str | None = None
+        #: True if the stored row has a draft that the agent has refused since.
+        self.has_stored_draft = False
+        self._on_usage = on_usage
+        # The usage that is in the message, but that no step has reported.
+        self._unreported: list[Usage] = []
 
     async def is_wanted(self) -> bool:
         """False if the question is deleted, stopped or answered, as after a reset or a redrive."""
@@ -71,6 +87,31 @@ class Answer:
         await self.job.step(name, store)
         self.message = message
 
+    def withdraw_draft(self) -> None:
+        """Removes the text of the last turn, which the agent has refused."""
+        self.message, self.has_stored_draft = without_draft(self.message), True
+
+    async def report(self, usage: list[Usage]) -> None:
+        """Calls `on_usage`, whose writes commit with the caller's step."""
+        for each in usage:
+            if self._on_usage:
+                await awaited(self._on_usage(each.copy(), self.job))
+
+    def count_at_finish(self, usage: list[Usage]) -> None:
+        """Adds usage that has no step, because the job was stopped."""
+        self.message, self._unreported = with_usage(self.message, usage), usage
+
+    async def count(self, name: str, usage: list[Usage]) -> None:
+        """Adds usage, and reports it in a step of its own."""
+
+        async def store() -> None:
+            await self.report(usage)
+            self.write(revised(self.message))
+
+        self.count_at_finish(usage)
+        await self.job.step(name, store)
+        self.message, self._unreported = revised(self.message), []
+
     def write(self, message: ChatMessage) -> None:
         """Stores a message together with the caller's step."""
         self.job._steps.writes().add(self.reply(message), {})
@@ -82,8 +123,13 @@ class Answer:
             message = message | {"shared": True}
         return self._statement(_REPLY, text_of(message), message, is_stopped)
 
-    def finish(self, *, is_stopped: bool) -> None:
+    async def finish(self, *, is_stopped: bool) -> None:
         """Stores the final answer together with the acknowledgement."""
+        try:
+            await self.report(self._unreported)
+        except Exception:
+            # A stopped job gets no further attempt, so its answer must be stored now.
+            log.exception("on_usage has failed for a stopped answer")
         message = ended(self.message)
         message.pop("unfinished", None)
         # Only the last turn sets it, because no chunk takes metadata back from a page.
@@ -93,12 +139,22 @@ class Answer:
 
     async def fail(self, text: str) -> None:
         """Stores an error now, and keeps what the steps have stored."""
-        await self.job._lease.write(self._statement(_FAILURE, text))
+        if self.has_stored_draft:
+            await self.job._lease.write(self.reply(revised(self.message)))
+        await self.job._lease.write(self._statement(_FAILURE, join_surrogates(text)))
 
     def _statement(self, sql: str, text: str, *params: object) -> Statement:
         sql = sql.format(table=qualified(self.tables["messages"]))
         values = [self.job.row["id"], text.replace("\0", "\ufffd"), *params]
         return statement(sql, values, self.job.user)
+
+
+async def awaited(value: object) -> Any:
+    return await value if inspect.isawaitable(value) else value
+
+
+def with_usage(message: ChatMessage, usage: list[Usage]) -> ChatMessage:
+    return message | {"usage": [*message.get("usage", []), *usage]} if usage else message
 
 
 def revised(message: ChatMessage) -> ChatMessage:

@@ -1,149 +1,107 @@
-"""Builds a bounded history that providers accept. Users write the questions, so trust none."""
+"""Reads the rows of a chat as messages that providers accept. Users write them, so trust none."""
 
-from base64 import b64decode
 from collections.abc import Iterator
 from itertools import groupby
-from urllib.parse import unquote_to_bytes
+from typing import Any
 
-from pydantic_ai import ToolDenied
 from pydantic_ai.messages import (
     BinaryContent,
     ModelMessage,
     ModelRequest,
     ModelResponse,
+    ModelResponsePart,
     TextPart,
+    ThinkingPart,
     ToolCallPart,
     ToolReturnPart,
     UserContent,
     UserPromptPart,
 )
 
-from .._errors import NotFound
 from .._job import AsyncJob
-from .._json import dumps, join_surrogates
+from .._json import dumps
 from .._parts import NO_RESULT, Part, ended
 from .._sql import qualified
 from .._values import File, Row
+from ._files import FILES_MAX, Files
+from ._shorten import cut
 
+#: The fields in which Chat Completions has reasoning. pydantic-ai uses them as the ids of parts.
+REASONING_FIELDS = ("reasoning_content", "reasoning")
 # A longer question is cut.
 _QUESTION_MAX_CHARACTERS = 100_000
 # The same for an earlier question that has failed.
 _FAILED_MAX_CHARACTERS = 500
-# The longer result of an earlier tool is cut, so that it does not displace its whole answer.
-_RESULT_MAX_CHARACTERS = 50_000
-# A file beyond these limits is replaced by a note.
-_FILES_MAX = 16
-_FILES_MAX_BYTES = 10_000_000
-_BINARY_MAX_BYTES = 5_000_000
-_TEXT_MAX_BYTES = 100_000
-_BINARY_TYPES = ("image/png", "image/jpeg", "image/gif", "image/webp", "application/pdf")
-_NAME_MAX_CHARACTERS = 200
+# The same for the input, the result or the error of an earlier call.
+_CALL_MAX_CHARACTERS = 50_000
 
 _EARLIER = """
-    SELECT * FROM {table} WHERE chat_id = $1 AND coalesce(reply_to, id) < $2
+    SELECT {columns} FROM {table} WHERE chat_id = $1 AND coalesce(reply_to, id) < $2 {condition}
     ORDER BY coalesce(reply_to, id) DESC, reply_to DESC NULLS LAST LIMIT {count}"""
 
 
-async def conversation(
-    job: AsyncJob, table: str, count: int, max_characters: int
-) -> tuple[list[ModelMessage], list[UserContent]]:
-    """Returns the turns of at most `count` earlier rows, and the content of the job's question."""
-    questions = _Questions(job, table)
-    question = await questions.content(job.row)
-    sql = _EARLIER.format(table=qualified(table), count=count)
-    history: list[ModelMessage] = []
-    characters = 0
-    rows = await job.query(sql, [job.row["chat_id"], job.row["id"]], as_user=job.user or job.writer)
-    # A text or a file that the provider has refused must not fail all later questions too.
-    failed = {row["reply_to"] for row in rows if row["error"]}
-    for row in rows:
-        is_answer = row["reply_to"] is not None or row["author"] in ("agent", "assistant")
-        reader = _Questions(job, table, have_failed=True) if row["id"] in failed else questions
-        turns = list(_turns(row)) if is_answer else []
-        characters += _characters(turns) if is_answer else len(reader.text(row))
-        if characters > max_characters:
-            break
-        if not is_answer:
-            turns = [ModelRequest([UserPromptPart(await reader.content(row))])]
-        history[:0] = turns
-    if history and isinstance(history[0], ModelResponse):
-        history.insert(0, ModelRequest([UserPromptPart("(Earlier messages are not shown.)")]))
-    return history, question
+async def earlier_rows(
+    job: AsyncJob, table: str, count: int, columns: str = "*", condition: str = "", *params: object
+) -> list[Row]:
+    """Returns the rows before the job's question that its asker may read, newest first."""
+    sql = _EARLIER.format(table=qualified(table), count=count, columns=columns, condition=condition)
+    values = [job.row["chat_id"], job.row["id"], *params]
+    return list(await job.query(sql, values, as_user=job.user or job.writer))
 
 
-class _Questions:
-    """Reads questions with their files. Those that it reads first get the room for files."""
+def denial(reason: str | None) -> str:
+    """Returns the result of a denied call. A reason alone could pass for that of a success."""
+    return f"The call was denied. {reason or ''}".strip()
 
-    def __init__(self, job: AsyncJob, table: str, *, have_failed: bool = False) -> None:
+
+class History:
+    """Reads the question and then the earlier rows, which share the room for files."""
+
+    def __init__(self, job: AsyncJob, table: str) -> None:
         self._job = job
-        self._table = table
-        self._files_left = 0 if have_failed else _FILES_MAX
-        self._bytes_left = _FILES_MAX_BYTES
-        self._characters = _FAILED_MAX_CHARACTERS if have_failed else _QUESTION_MAX_CHARACTERS
+        self._files = Files(job, table)
+        self._no_files = Files(job, table, 0)
 
-    def text(self, row: Row) -> str:
-        return _cut(str(row["body"] or ""), self._characters)
+    async def question(self) -> list[UserContent]:
+        return await _content(self._job.row, self._files, _QUESTION_MAX_CHARACTERS)
 
-    async def content(self, row: Row) -> list[UserContent]:
-        content: list[UserContent] = [text] if (text := self.text(row)).strip() else []
-        if isinstance(row.get("attachment"), File):
-            content.append(await self._stored(row["attachment"]))
-        files = [part for part in _parts(row) if part["type"] == "file"]
-        # This URL marks the place of the attachment.
-        files = [part for part in files if not str(part.get("url")).startswith("duet-file:")]
-        content += map(self._inline, files[:_FILES_MAX])
-        if len(files) > _FILES_MAX:
-            content.append("(Further files are attached, but you cannot read them.)")
-        return content or ["(The message is empty.)"]
+    async def messages(self, rows: list[Row]) -> list[list[ModelMessage]]:
+        """Returns the messages of each row."""
+        # A text or a file that the provider has refused must not fail all later questions too.
+        failed = {row["reply_to"] for row in rows if row["error"]}
+        return [await self._messages(row, row["id"] in failed) for row in rows]
 
-    async def _stored(self, file: File) -> UserContent:
-        kind = _media_type(file.mime)
-        if not self._reserve(kind, file.size):
-            return _file(file.name)
-        try:
-            return _file(file.name, kind, await self._job.download(file, self._table))
-        except NotFound:
-            return _file(file.name)
-
-    def _inline(self, part: Part) -> UserContent:
-        name, url = str(part.get("filename", "without a name")), str(part.get("url"))
-        head, _, encoded = url.partition(",")
-        if not head.startswith("data:") or len(encoded) > 2 * _BINARY_MAX_BYTES:
-            return _file(name)
-        try:
-            is_base64 = head.endswith(";base64")
-            data = b64decode(encoded, validate=True) if is_base64 else unquote_to_bytes(encoded)
-        except ValueError:
-            return _file(name)
-        kind = _media_type(head.removeprefix("data:")) or "text/plain"
-        return _file(name, kind, data) if self._reserve(kind, len(data)) else _file(name)
-
-    def _reserve(self, kind: str, size: int) -> bool:
-        """Returns true, and counts the file, if the model is to get it."""
-        is_text = kind.startswith("text/") or kind.endswith(("/json", "+json"))
-        limit = _TEXT_MAX_BYTES if is_text else _BINARY_MAX_BYTES if kind in _BINARY_TYPES else 0
-        if not (self._files_left and 0 < size <= min(limit, self._bytes_left)):
-            return False
-        self._files_left -= 1
-        self._bytes_left -= size
-        return True
+    async def _messages(self, row: Row, has_failed: bool) -> list[ModelMessage]:
+        if row["reply_to"] is not None or row["author"] in ("agent", "assistant"):
+            return list(_turns(row, self._files))
+        if has_failed:
+            content = await _content(row, self._no_files, _FAILED_MAX_CHARACTERS)
+        else:
+            content = await _content(row, self._files, _QUESTION_MAX_CHARACTERS)
+        return [ModelRequest([UserPromptPart(prompt(content))])]
 
 
-def _media_type(text: str) -> str:
-    return text.partition(";")[0].strip().lower()
+def prompt(content: list[UserContent]) -> str | list[UserContent]:
+    """Returns a single text as a string, which is how `agent.run` usually gets it."""
+    return content[0] if len(content) == 1 and isinstance(content[0], str) else content
 
 
-def _file(name: str, kind: str = "", data: bytes | None = None) -> UserContent:
-    name = join_surrogates(name[:_NAME_MAX_CHARACTERS])
-    if data is None:
-        return f"(The file {name} is attached, but you cannot read it.)"
-    if kind in _BINARY_TYPES:
-        return BinaryContent(data, media_type=kind)
-    return f"{name}:\n{data.decode(errors='replace')}"
+def in_order(newest_first: list[list[ModelMessage]]) -> list[ModelMessage]:
+    return [message for messages in reversed(newest_first) for message in messages]
 
 
-def _cut(text: str, characters: int) -> str:
-    return f"{text[:characters]} (The rest is not shown.)" if len(text) > characters else text
+async def _content(row: Row, files: Files, characters: int) -> list[UserContent]:
+    text = cut(str(row["body"] or ""), characters)
+    content: list[UserContent] = [text] if text.strip() else []
+    if isinstance(row.get("attachment"), File):
+        content.append(await files.stored(row["attachment"]))
+    inline = [part for part in _parts(row) if part["type"] == "file"]
+    # This URL marks the place of the attachment.
+    inline = [part for part in inline if not str(part.get("url")).startswith("duet-file:")]
+    content += map(files.inline, inline[:FILES_MAX])
+    if len(inline) > FILES_MAX:
+        content.append("(Further files are attached, but you cannot read them.)")
+    return content or ["(The message is empty.)"]
 
 
 def _parts(row: Row) -> list[Part]:
@@ -154,11 +112,11 @@ def _parts(row: Row) -> list[Part]:
     return [part for part in parts if isinstance(part, dict) and isinstance(part.get("type"), str)]
 
 
-def _turns(row: Row) -> Iterator[ModelMessage]:
-    """Yields the texts and calls of an answer. No turn is empty, and each call has a result.
+def _turns(row: Row, files: Files) -> Iterator[ModelMessage]:
+    """Yields the turns of an answer. No turn is empty, and each call has a result.
 
     The adapter's `load_messages` would take a result that looks like a file for one, and fetch its
-    URL. It also refuses fields that the TypeScript SDK stores.
+    URL. It also refuses fields that the TypeScript SDK stores, and keeps signatures and item ids.
     """
     parts, message = _parts(row), row.get("ui_message")
     if not (isinstance(message, dict) and message.get("unfinished")):
@@ -167,35 +125,61 @@ def _turns(row: Row) -> Iterator[ModelMessage]:
         parts = [it | unknown if it.get("state") == "approval-requested" else it for it in parts]
     parts = ended({"parts": parts})["parts"]
     for _, step in groupby(parts, lambda part: part["type"] == "step-start"):
-        said: list[TextPart | ToolCallPart] = []
+        said: list[ModelResponsePart] = []
         results = []
         for part in step:
             if part["type"] == "text" and part["text"].strip():
                 said.append(TextPart(part["text"]))
+            elif part["type"] == "reasoning":
+                said += _reasoning(part)
             elif "toolCallId" in part and not part.get("providerExecuted"):
                 name = part.get("toolName") or part["type"].removeprefix("tool-")
-                arguments = part["input"] if isinstance(part.get("input"), dict) else {}
-                said.append(ToolCallPart(name, arguments, part["toolCallId"]))
-                results.append(_result(name, part))
-        if said:
+                given = part["input"] if isinstance(part.get("input"), dict) else {}
+                said.append(
+                    ToolCallPart(name, cut(given, _CALL_MAX_CHARACTERS), part["toolCallId"])
+                )
+                results.append(_result(name, part, files))
+        if not all(isinstance(part, ThinkingPart) for part in said):
             yield ModelResponse(said)
         if results:
             yield ModelRequest(results)
 
 
-def _result(name: str, part: Part) -> ToolReturnPart:
+def _reasoning(part: Part) -> list[ThinkingPart]:
+    """Returns plain reasoning. A signed one is valid only after the history that it has had."""
+    metadata = part.get("providerMetadata") or {}
+    own = metadata.get("pydantic_ai", {})
+    if not part.get("text") or own.get("signature") or (metadata and not own):
+        return []
+    field = own.get("id") if own.get("id") in REASONING_FIELDS else None
+    return [ThinkingPart(part["text"], id=field, provider_name=own.get("provider_name"))]
+
+
+def _result(name: str, part: Part, files: Files) -> ToolReturnPart:
     call_id, output = part["toolCallId"], part.get("output")
     if part["state"] == "output-denied":
-        reason = (part.get("approval") or {}).get("reason") or ToolDenied().message
-        return ToolReturnPart(name, reason, call_id, outcome="denied")
+        reason = (part.get("approval") or {}).get("reason")
+        return ToolReturnPart(name, denial(reason), call_id, outcome="denied")
     if part["state"] != "output-available":
-        return ToolReturnPart(name, part.get("errorText") or NO_RESULT, call_id, outcome="failed")
-    text = output if isinstance(output, str) else dumps(output)
-    return ToolReturnPart(name, _cut(text, _RESULT_MAX_CHARACTERS), call_id)
+        error = cut(part.get("errorText") or NO_RESULT, _CALL_MAX_CHARACTERS)
+        return ToolReturnPart(name, error, call_id, outcome="failed")
+    media: list[BinaryContent] = []
+    output = _without_files(output, files, media)
+    text = cut(output if isinstance(output, str) else dumps(output), _CALL_MAX_CHARACTERS)
+    return ToolReturnPart(name, [text, *media] if media else text, call_id)
 
 
-def _characters(turns: list[ModelMessage]) -> int:
-    parts = [part for turn in turns for part in turn.parts]
-    calls = [part.args_as_json_str() for part in parts if isinstance(part, ToolCallPart)]
-    texts = [str(part.content) for part in parts if isinstance(part, TextPart | ToolReturnPart)]
-    return sum(map(len, calls + texts))
+def _without_files(value: Any, files: Files, media: list[BinaryContent]) -> Any:
+    """Returns a result without the base64 of its files, and adds its images and PDFs to `media`."""
+    if isinstance(value, list):
+        return [_without_files(each, files, media) for each in value]
+    if not isinstance(value, dict):
+        return value
+    has_data = all(isinstance(value.get(field), str) for field in ("data", "media_type"))
+    if not (has_data and value.get("kind") == "binary"):
+        return {name: _without_files(each, files, media) for name, each in value.items()}
+    content = files.returned(value)
+    if not isinstance(content, BinaryContent):
+        return content
+    media.append(content)
+    return "(A file is attached.)"

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
@@ -16,6 +15,7 @@ from pydantic_ai.messages import (
     ModelResponse,
     ToolCallPart,
 )
+from pydantic_ai.models import Model, ModelRequestContext
 from pydantic_ai.result import AgentStream
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter, VercelAIEventStream
 
@@ -23,7 +23,10 @@ from .._chunks import to_chunk
 from .._errors import Cancelled
 from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
-from ._answer import Answer, revised
+from ._answer import Answer, revised, with_usage
+from ._output import with_call, with_text, without_draft
+from ._refusals import Requests, is_openai, models_of
+from ._usage import Usage, request_size, usage_of
 
 OpenStream: TypeAlias = Callable[[], AbstractAsyncContextManager[AgentStream[Any, Any]]]
 
@@ -40,16 +43,48 @@ class ModelSteps:
         self._answer = answer
         self._stall_seconds = stall_seconds
         # The `response` of this turn, or the text of the `retry` with which a hook has refused it.
+        # It can also have `usage`, `remedies`, and the ids of calls for `outputs`.
         self._outcome: dict[str, Any] = {}
+        # The latest request and stream of this turn, unless the turn is stored or a hook skips it.
+        self._request: ModelRequestContext | None = None
+        self._request_characters = 0
+        self._received: Callable[[], ModelResponse | None] = lambda: None
+        self.requests = Requests()
+        #: True if the agent has validators for its output.
+        self.is_validated = False
+        #: True if the user must see no output before the agent has checked it.
+        self.holds_drafts = False
 
     async def turn(self, open_stream: OpenStream) -> tuple[str, list[ToolCallPart]]:
         """Calls the model unless the turn is stored. Returns the turn's random id and its calls."""
-        self._outcome = {}
+        self._outcome, self._request, self._received = {}, None, lambda: None
         self._outcome = await self._answer.job.step("model", partial(self._stream, open_stream))
-        self._answer.message = self._show(self._outcome)
+        self._answer.message, self._answer.has_stored_draft = self._show(self._outcome), False
+        self.requests.remedies = self._outcome.get("remedies", {})
         response = _response(self._outcome) if "response" in self._outcome else ModelResponse([])
         self._answer.cut_by = _cut_by(response)
         return str(self._outcome["id"]), response.tool_calls
+
+    def prepare(self, request: ModelRequestContext, run_id: str | None) -> None:
+        """Changes the messages of a request that is about to be sent."""
+        request.messages = self.requests.prepare(request, run_id)
+        self._request = request
+        self._request_characters = request_size(request.messages, request.model_request_parameters)
+
+    def show_output(self, output: object, call_id: str | None) -> None:
+        """Puts the output of the run into the last turn. `call_id` names an output tool's call."""
+        answer, outcome = self._answer, self._outcome
+        response = _response(outcome) if "response" in outcome else ModelResponse([])
+        if call_id:
+            hidden = [it for it in response.tool_calls if self._is_hidden(it.tool_call_id, outcome)]
+            given = next((it.args_as_dict() for it in hidden if it.tool_call_id == call_id), None)
+            answer.message = with_call(answer.message, output, call_id, given)
+            return
+        if self.holds_drafts and not response.tool_calls:
+            parts = answer.message["parts"]
+            start = max(at for at, part in enumerate(parts) if part["type"] == "step-start")
+            answer.message = answer.message | {"parts": parts[: start + 1] + _parts(outcome)}
+        answer.message = with_text(answer.message, output, self.is_validated)
 
     async def request(self, send: Callable[[], Awaitable[ModelResponse]]) -> ModelResponse:
         """Gives the agent the stored outcome of this turn, or notes a new one."""
@@ -74,9 +109,27 @@ class ModelSteps:
             streamed = await job.stream(chunks, answer.tables["tokens"], message=answer.message)
         if job.cancelled and not self._outcome:
             answer.message = streamed
+            answer.count_at_finish(self._usage(is_stopped=True))
             raise Cancelled("the job was cancelled within a call of the model")
-        answer.write(self._show(self._outcome))
-        return self._outcome | {"id": uuid4().hex}
+        outcome: dict[str, Any] = self._outcome | {
+            "id": uuid4().hex,
+            "usage": self._usage(is_stopped=False),
+        }
+        if self.requests.remedies:
+            outcome["remedies"] = self.requests.remedies
+        if self._request and "response" in outcome:
+            names = [tool.name for tool in self._request.model_request_parameters.output_tools]
+            calls = _response(outcome).tool_calls if names else []
+            outcome["outputs"] = [call.tool_call_id for call in calls if call.tool_name in names]
+        await answer.report(outcome["usage"])
+        answer.write(self._show(outcome))
+        return outcome
+
+    def _usage(self, *, is_stopped: bool) -> list[Usage]:
+        if self._request is None:
+            return []
+        name = models_of(self._request.model)[0].model_name
+        return usage_of(name, self._request_characters, self._received(), is_stopped=is_stopped)
 
     async def _chunks(self, open_stream: OpenStream) -> AsyncGenerator[Part, None]:
         # The adapter's `transform_stream` would reduce an error to its text.
@@ -87,14 +140,18 @@ class ModelSteps:
                 if event.event_kind == "model_response_rejected":
                     yield {"type": "reset-step"}
                     continue
-                async for chunk in adapter.handle_event(event):
-                    yield to_chunk(chunk)
+                async for each in adapter.handle_event(event):
+                    chunk = to_chunk(each)
+                    if not (self.holds_drafts and chunk["type"].startswith(("text-", "tool-"))):
+                        yield chunk
 
     async def _events(self, open_stream: OpenStream) -> AsyncGenerator[AgentStreamEvent, None]:
         # The reader of this generator awaits nothing else, so the timeout always strikes in here.
         stall = asyncio.timeout(self._stall_seconds)
         try:
             async with stall, open_stream() as events:
+                # A hook can replace the response, but the provider bills the one that it has sent.
+                self._received = lambda: events.response
                 async for event in events:
                     if not stall.expired():
                         stall.reschedule(asyncio.get_running_loop().time() + self._stall_seconds)
@@ -107,11 +164,22 @@ class ModelSteps:
 
     def _show(self, outcome: dict[str, Any]) -> ChatMessage:
         # A hook can change the response after it was streamed.
-        responses = [_response(outcome)] if "response" in outcome else []
-        dumped = VercelAIAdapter.dump_messages(responses)
-        parts = [to_chunk(part) for each in dumped for part in each.parts]
-        message = revised(self._answer.message)
-        return message | {"parts": [*message["parts"], {"type": "step-start"}, *parts]}
+        parts = [
+            part | {"input": {}} if self._is_hidden(part.get("toolCallId"), outcome) else part
+            for part in _parts(outcome)
+        ]
+        message = revised(with_usage(self._answer.message, outcome.get("usage", [])))
+        message = message | {"parts": [*message["parts"], {"type": "step-start"}, *parts]}
+        is_draft = self.holds_drafts and "response" in outcome and not _response(outcome).tool_calls
+        return without_draft(message) if is_draft else message
+
+    def _is_hidden(self, call_id: object, outcome: dict[str, Any]) -> bool:
+        return self.is_validated and call_id in outcome.get("outputs", [])
+
+
+def _parts(outcome: dict[str, Any]) -> list[Part]:
+    dumped = VercelAIAdapter.dump_messages([_response(outcome)] if "response" in outcome else [])
+    return [to_chunk(part) for each in dumped for part in each.parts]
 
 
 def _repaired(dumped: dict[str, Any]) -> Any:
@@ -132,7 +200,7 @@ def _response(outcome: dict[str, Any]) -> ModelResponse:
     return response
 
 
-def check_complete(model: object, response: ModelResponse) -> None:
+def check_complete(model: Model, response: ModelResponse) -> None:
     """Raises ConnectionError if a provider's stream has ended before its response did."""
     reason: str | None = response.finish_reason
     if reason in (None, "stop", "tool_call") and _assumes_a_finish(model, response):
@@ -152,14 +220,7 @@ def _cut_by(response: ModelResponse) -> str | None:
     return _CUT.get(response.finish_reason)
 
 
-def _assumes_a_finish(model: object, response: ModelResponse) -> bool:
+def _assumes_a_finish(model: Model, response: ModelResponse) -> bool:
     """Returns true for Chat Completions, where pydantic-ai takes a missing reason for `stop`."""
-    if wrapped := getattr(model, "wrapped", None):
-        return _assumes_a_finish(wrapped, response)
-    if alternatives := getattr(model, "models", None):
-        return any(_assumes_a_finish(each, response) for each in alternatives)
-    # A program that has such a model has imported this module, which needs a further package.
-    openai = sys.modules.get("pydantic_ai.models.openai")
-    if openai is None or not isinstance(model, openai.OpenAIChatModel):
-        return False
-    return bool(model.system == response.provider_name)
+    serving = (each for each in models_of(model) if each.system == response.provider_name)
+    return any(is_openai(each, "OpenAIChatModel") for each in serving)

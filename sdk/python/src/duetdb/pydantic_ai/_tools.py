@@ -4,8 +4,9 @@ import asyncio
 import logging
 import re
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
+from copy import copy
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any, TypeAlias
@@ -22,20 +23,34 @@ from pydantic_ai.exceptions import (
 )
 from pydantic_ai.messages import FunctionToolResultEvent, ToolCallPart, ToolReturn, ToolReturnPart
 from pydantic_ai.ui.vercel_ai import VercelAIEventStream
+from pydantic_ai.usage import RunUsage
 
 from .._chunks import to_chunk
-from .._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, WaitTimeout, is_transient
+from .._errors import (
+    Cancelled,
+    Error,
+    LeaseLost,
+    Reject,
+    RetryLater,
+    WaitTimeout,
+    causes,
+    is_transient,
+)
 from .._job import AsyncJob
 from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
 from .._steps import RESULT_MAX_BYTES, Step
 from .._writes import Writes
 from ._answer import Answer, revised
+from ._failures import Decline
+from ._history import denial
+from ._usage import reported
 
 log = logging.getLogger("duetdb")
 
-#: The result of a call's step. Its one field is `result`, `retry`, `error` or `needs_approval`,
-#: or the `chunks` that show the outcome of a call whose tool has not run.
+#: The result of a call's step. It has one of `result`, `retry`, `error` and `needs_approval`,
+#: or the `chunks` that show the outcome of a call whose tool has not run. `usage` is what the tool
+#: has added to that of the run, as a sub-agent does.
 Outcome: TypeAlias = dict[str, Any]
 Execute: TypeAlias = Callable[[], Awaitable[Any]]
 
@@ -44,6 +59,9 @@ _TEXT_MAX_CHARACTERS = 4000
 _NOT_STORED = "The tool has run, but its result is too large or is not JSON."
 # pydantic takes a configuration for a list, but not for a dataclass.
 _RESULTS = TypeAdapter(list[ToolReturn[Any]], config=ConfigDict(ser_json_bytes="base64"))
+_USAGE = TypeAdapter(RunUsage)
+# The SQLSTATEs of a statement that does not fit the schema. 42501 is a missing privilege.
+_SCHEMA_STATES = re.compile("42(?!501)...|3F000|23502")
 
 
 @dataclass(frozen=True)
@@ -70,11 +88,17 @@ class ToolSteps:
     """The calls of tools in one run."""
 
     def __init__(
-        self, answer: Answer, approval_seconds: float, explain: Callable[[Exception], str]
+        self,
+        answer: Answer,
+        approval_seconds: float,
+        explain: Callable[[Exception], str],
+        rejects_schema_errors: bool,
     ) -> None:
         self._answer = answer
         self._approval_seconds = approval_seconds
         self._explain = explain
+        self._rejects_schema_errors = rejects_schema_errors
+        self._usage = RunUsage()
         self._turn_id = ""
         # The names of this turn's calls by their ids. Another turn can use the same ids.
         self._names: dict[str, str] = {}
@@ -83,26 +107,33 @@ class ToolSteps:
         self._outcomes: dict[str, Outcome] = {}
         self._decisions: dict[str, bool | ToolDenied] = {}
 
-    async def begin_turn(self, turn_id: str, calls: list[ToolCallPart]) -> None:
+    async def begin_turn(self, turn_id: str, calls: list[ToolCallPart], usage: RunUsage) -> None:
         """Restores the outcomes and the requests that earlier runs have stored for a turn.
 
         They come before the agent's own checks, which can depend on data or code that has changed.
         """
         self._turn_id, self._names, self._outcomes, self._decisions = turn_id, {}, {}, {}
+        self._usage = usage
         by_id = {call.tool_call_id: call for call in calls}
-        asked = [by_id.pop(each) for each in self._stored(f"ask:{turn_id}") or []]
-        await self._restore(by_id.values())
+        asked = [by_id[each] for each in self._stored(f"ask:{turn_id}") or []]
+        for call in calls:
+            # The tool of an asked call may have run before, and demanded the approval itself.
+            if call not in asked or "needs_approval" in self._stored_outcome(call):
+                await self._restore(call)
+            if call not in asked:
+                await self._restore(call)
         if asked:
             await self._ask(asked)
-            await self._restore(asked)
+            for call in asked:
+                await self._restore(call)
 
     async def execute(
         self, call: ToolCallPart, execute: Execute, is_approved: bool
     ) -> ToolReturn[Any]:
         """Returns or raises what the tool did, which runs only if that is not stored."""
         steps, call_id = self._answer.job._steps, call.tool_call_id
-        if isinstance(denial := self._decisions.get(call_id), ToolDenied):
-            raise ToolFailed(denial.message)
+        if isinstance(decision := self._decisions.get(call_id), ToolDenied):
+            raise ToolFailed(decision.message)
         if call_id not in self._outcomes or (is_approved and self._is_open(call_id)):
             with steps.running(self._step(call_id), execute, f"{self._name(call_id)}/") as step:
                 if record := await steps.find(step):
@@ -110,7 +141,7 @@ class ToolSteps:
                 else:
                     with steps.traced(step):
                         outcome = await self._run(step, call, execute)
-            await self._note(call, outcome)
+            await self._note(call, step.name, outcome)
         outcome = self._outcomes[call_id]
         if "needs_approval" in outcome:
             raise ApprovalRequired
@@ -146,15 +177,23 @@ class ToolSteps:
             results.approvals[call.tool_call_id] = self._decisions.get(call.tool_call_id, True)
         return results
 
-    async def _restore(self, calls: Iterable[ToolCallPart]) -> None:
-        for call in calls:
-            name = self._name(call.tool_call_id)
-            if outcome := self._stored(f"{name}:approved") or self._stored(name):
-                await self._note(call, outcome)
+    async def _restore(self, call: ToolCallPart) -> None:
+        """Notes the next stored outcome of a call. It has two if its tool demanded an approval."""
+        if outcome := self._stored_outcome(call):
+            self._usage.incr(_USAGE.validate_python(outcome.get("usage", {})))
+            await self._note(call, self._step(call.tool_call_id), outcome)
 
-    async def _note(self, call: ToolCallPart, outcome: Outcome) -> None:
+    def _stored_outcome(self, call: ToolCallPart) -> Outcome:
+        call_id = call.tool_call_id
+        return (self._is_open(call_id) and self._stored(self._step(call_id))) or {}
+
+    async def _note(self, call: ToolCallPart, name: str, outcome: Outcome) -> None:
         self._answer.message = await self._show(call, outcome)
         self._outcomes[call.tool_call_id] = outcome
+        usage = _USAGE.validate_python(outcome.get("usage", {}))
+        if usage.total_tokens:
+            # The writes of a failed tool are discarded, but its tokens count.
+            await self._answer.count(f"usage:{name}", [reported(f"tool:{call.tool_name}", usage)])
 
     def _stored(self, name: str) -> Any:
         return self._answer.job._steps.result_of(name)
@@ -188,8 +227,8 @@ class ToolSteps:
         received = await asyncio.gather(*map(self._response, ids.values()))
         for call_id, response in zip(ids, received, strict=True):
             responses.append({"type": "tool-approval-response", "toolCallId": call_id} | response)
-            denial = ToolDenied(response.get("reason") or ToolDenied().message)
-            self._decisions[call_id] = True if response["approved"] else denial
+            denied = ToolDenied(denial(response.get("reason")))
+            self._decisions[call_id] = True if response["approved"] else denied
             if not response["approved"]:
                 responses.append({"type": "tool-output-denied", "toolCallId": call_id})
         # After a stop at this point, an approved call must not be shown as denied.
@@ -210,15 +249,19 @@ class ToolSteps:
         return response
 
     async def _run(self, step: Step, call: ToolCallPart, execute: Execute) -> Any:
+        before = copy(self._usage)
         outcome = await self._outcome(call, execute)
+        used = {
+            "usage": _USAGE.dump_python(self._usage - before, mode="json", exclude_defaults=True)
+        }
         if "result" in outcome:
             try:
-                return await self._store(step, call, outcome)
+                return await self._store(step, call, _storable(call, outcome | used))
             except Error as error:
                 if isinstance(error, LeaseLost) or is_transient(error):
                     raise
                 outcome = self._failure(call, error)
-        return await self._store(step._replace(writes=Writes()), call, outcome)
+        return await self._store(step._replace(writes=Writes()), call, outcome | used)
 
     async def _outcome(self, call: ToolCallPart, execute: Execute) -> Outcome:
         job = self._answer.job
@@ -233,7 +276,7 @@ class ToolSteps:
             return {"retry": _short(str(error))}
         except (ToolFailed, ToolFailedError) as error:
             return {"error": _short(str(error))}
-        except (Cancelled, LeaseLost, Reject, RetryLater):
+        except (Cancelled, Decline, LeaseLost, Reject, RetryLater):
             raise
         except Exception as error:
             if is_transient(error):
@@ -245,6 +288,12 @@ class ToolSteps:
             _current.reset(outside)
 
     def _failure(self, call: ToolCallPart, error: Exception) -> Outcome:
+        refusal = self._answer.job._steps.refusal
+        is_refused = refusal in causes(error) and _SCHEMA_STATES.match(
+            (refusal and refusal.sqlstate) or ""
+        )
+        if self._rejects_schema_errors and is_refused:
+            raise Reject(f"a write of the tool {call.tool_name} does not fit the schema") from error
         log.error("the tool %s has failed", call.tool_name, exc_info=error)
         return {"error": _short(self._explain(error))}
 
@@ -295,13 +344,20 @@ def _success(call: ToolCallPart, value: object) -> Outcome:
     """The tool has had its effects, so its writes commit even if its result cannot be stored."""
     try:
         result = value if isinstance(value, ToolReturn) else ToolReturn(value)
-        outcome = {"result": loads(_RESULTS.dump_json([result]).decode())[0]}
-        if (size := len(dumps(outcome).encode())) > RESULT_MAX_BYTES:
-            raise ValueError(f"it has {size} bytes, but the limit is {RESULT_MAX_BYTES}")
-        return outcome
+        return {"result": loads(_RESULTS.dump_json([result]).decode())[0]}
     except (TypeError, ValueError) as error:
-        log.error("the result of the tool %s cannot be stored: %s", call.tool_name, error)
-        return _success(call, _NOT_STORED)
+        return _not_stored(call, error)
+
+
+def _storable(call: ToolCallPart, outcome: Outcome) -> Outcome:
+    if (size := len(dumps(outcome).encode())) <= RESULT_MAX_BYTES:
+        return outcome
+    return outcome | _not_stored(call, f"it has {size} bytes, but the limit is {RESULT_MAX_BYTES}")
+
+
+def _not_stored(call: ToolCallPart, reason: object) -> Outcome:
+    log.error("the result of the tool %s cannot be stored: %s", call.tool_name, reason)
+    return _success(call, _NOT_STORED)
 
 
 def _result(outcome: Outcome) -> ToolReturn[Any]:

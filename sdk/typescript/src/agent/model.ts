@@ -122,7 +122,7 @@ export class ModelCall {
         return result;
       },
     });
-    return { ...tool, inputSchema, execute: undefined } as Tool;
+    return { ...tool, inputSchema, execute: undefined };
   }
 
   #refining(refine: Refine): Refine {

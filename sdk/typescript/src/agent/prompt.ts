@@ -57,7 +57,9 @@ export class Prompt {
       this.concessions,
     ];
     const own = parts.slice(unboundParts);
-    const half = earlier.length > 0 && { characters: Math.floor(sizeOf(earlier) / 2) };
+    // The notes are not within the limit, so the size alone might stop shrinking.
+    const size = Math.min(sizeOf(earlier), this.concessions.characters ?? Infinity);
+    const half = earlier.length > 0 && { characters: Math.floor(size / 2) };
     const files = json(withoutFiles(earlier)) !== json(earlier) && { withoutFiles: true };
     const signatures = json(unbound(own)) !== json(own) && { unboundParts: parts.length };
     const ids = !hasPlainIds && /(tool.use|call).{0,3}ids?\b/i.test(text) && { withPlainIds: true };

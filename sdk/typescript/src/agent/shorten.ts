@@ -54,7 +54,7 @@ export function withoutFiles(messages: ModelMessage[]): ModelMessage[] {
     if (part.type === "file") return unreadable(part.filename);
     if (part.type !== "tool-result" || part.output.type !== "content") return part;
     const value = part.output.value.map((it) => (it.type === "text" ? it : unreadable("result")));
-    return { ...part, output: { ...part.output, value } } as Content;
+    return { ...part, output: { ...part.output, value } };
   });
 }
 

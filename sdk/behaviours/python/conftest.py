@@ -16,6 +16,12 @@ def llm():
         yield provider
 
 
+@pytest.fixture
+def run(ns):
+    """Runs a handler with AsyncClient until the worker is idle."""
+    return partial(work_async, ns)
+
+
 @pytest.fixture(params=["threads", "asyncio"])
 def work(request, root, ns):
     """Runs an async handler in a worker of either client, until that is idle."""

@@ -6,6 +6,7 @@ import re
 from unittest.mock import patch
 
 import pytest
+from agent_chat import TODO, answer, ask, calls, respond, todos
 from agent_model import TABLES, local_model
 from helpers import dead_letters, one_attempt
 from pydantic_ai import Agent, ApprovalRequired, ModelRetry, RunContext, Tool
@@ -13,8 +14,6 @@ from pydantic_ai import Agent, ApprovalRequired, ModelRetry, RunContext, Tool
 from duetdb import AsyncClient, Error, Json, Upload
 from duetdb.pydantic_ai import chat_agent, tool_call
 from harness import ROOT, WAIT, group, until
-
-TODO = "INSERT INTO todos (title) VALUES ($1)"
 
 
 @pytest.fixture
@@ -43,33 +42,9 @@ def script(*turns):
     return f"script {json.dumps(turns)}"
 
 
-def ask(user, text, chat="c"):
-    user.sql("INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)", [chat, text])
-
-
-def answer(user, chat="c"):
-    sql = "SELECT * FROM messages WHERE chat_id = $1 AND reply_to IS NOT NULL ORDER BY reply_to"
-    return user.sql(sql, [chat])[-1]
-
-
-def calls(user, field, chat="c"):
-    """Returns a field of each call in the last answer."""
-    parts = answer(user, chat)["ui_message"]["parts"]
-    return [part.get(field) for part in parts if "toolCallId" in part]
-
-
-def respond(user, *values):
-    for approval, value in zip(filter(None, calls(user, "approval")), values, strict=True):
-        assert user.signal("questions", "c", f"approval:{approval['id']}", value) == 1
-
-
-def todos(user):
-    return sorted(row["title"] for row in user.sql("SELECT title FROM todos"))
-
-
 def test_the_agent_of_the_manual_runs_only_approved_tools(alice, ns, llm, serve):
     page = (ROOT / "docs/pydantic-ai.md").read_text().replace("chat.", f"{ns}.")
-    worker, own_loop = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    worker, _, own_loop = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
 
     def handler(code):
         def create(model):
@@ -89,7 +64,7 @@ def test_the_agent_of_the_manual_runs_only_approved_tools(alice, ns, llm, serve)
     serve(handler(worker))
     assert calls(alice, "state")[:3] == ["output-available", "output-denied", "output-denied"]
     assert (todos(alice), llm.turns(question)) == (["Tea"], [0, 1])
-    assert "Too early" in str(llm("requests", question))
+    assert "The call was denied. Too early" in str(llm("requests", question))
     assert "unfinished" not in answer(alice)["ui_message"]
     ask(alice, "Hello")
     serve(handler(worker + own_loop))

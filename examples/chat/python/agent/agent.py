@@ -22,4 +22,9 @@ def agent(model: Model) -> Callable[[AsyncJob], Awaitable[None]]:
         ctx.deps.write("INSERT INTO chat.todos (title) VALUES ($1)", [title])
         return "added"
 
-    return chat_agent(assistant, tables={"messages": "chat.messages", "tokens": "chat.tokens"})
+    return chat_agent(
+        assistant,
+        tables={"messages": "chat.messages", "tokens": "chat.tokens"},
+        # If a migration breaks the tool's write, the question waits in chat.dead for a REDRIVE.
+        dead_letter_on_schema_error=True,
+    )

@@ -4,9 +4,9 @@ from contextlib import suppress
 from typing import Any
 
 from pydantic_ai.messages import BinaryContent
-from pydantic_core import to_jsonable_python
+from pydantic_core import to_json, to_jsonable_python
 
-from .._json import dumps, join_surrogates, loads
+from .._json import join_surrogates, loads
 from .._parts import ChatMessage, Part
 
 
@@ -62,7 +62,7 @@ def _text(output: object, draft: str) -> str:
     with suppress(ValueError):
         if loads(draft) == _plain(output):
             return draft
-    return dumps(_plain(output))
+    return to_json(_plain(output)).decode()
 
 
 def _plain(output: object) -> Any:

@@ -115,7 +115,7 @@ def test_an_agent_sends_back_only_reasoning_that_stays_valid(root, alice, ns, ru
 
 
 def test_an_agent_shortens_large_parts_before_it_drops_messages(alice, run):
-    large = called("y" * 225_000, text="x" * 225_000)
+    large = called("y" * 225_000, text="x" * 225_000, rows=[1] * 30_000)
     fill(alice, ("I am Ada.", "Hello"), ("q" * 90_000, large), ("More", "z" * 225_000))
     ask(alice, "Who?")
     run((mock := Mock()).handler(history_characters=20_000))
@@ -193,8 +193,9 @@ def test_each_asker_has_a_summary_of_a_shared_chat(root, alice, ns, run):
         CREATE TABLE words (question TEXT, attempt TEXT, n INT, text TEXT, chunks TEXT,
           PRIMARY KEY (question, attempt, n));
         GRANT SELECT, INSERT ON posts TO ROLE user;
-        INSERT INTO posts (id, chat_id, author, body) VALUES ('1', 'c', 'a', 'A'), ('2', 'c', 'b', 'B');
-        ALTER TOPIC {ns}.questions ADD SOURCE posts ON INSERT WHERE author = 'user' KEY (chat_id)""")
+        INSERT INTO posts (id, chat_id, author, body)
+          VALUES ('1', 'c', 'a', 'A'), ('2', 'c', 'b', 'B');
+        ALTER TOPIC {ns}.questions ADD SOURCE posts ON INSERT WHERE author = 'user'""")
     schema = (ROOT / "examples/chat/summaries.sql").read_text()
     root.sql(schema.replace("chat.messages", "posts").replace("chat.", f"{ns}."))
     alice.sql("INSERT INTO posts (id, chat_id, author, body) VALUES ('3', 'c', 'user', 'Why?')")

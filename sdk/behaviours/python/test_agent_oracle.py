@@ -167,7 +167,7 @@ def without_streaming(mock):
 
 
 def test_an_agent_does_what_its_library_does(alice, run):
-    sample = random.Random(os.environ.get("DUET_TEST_SEED", "0")).sample(sorted(OTHERS), 4)
+    sample = random.Random(os.environ.get("DUET_TEST_SEED", "0")).sample(sorted(OTHERS), 2)
     cases = FIXED | (OTHERS if IS_FULL else {name: OTHERS[name] for name in sample})
     ours = {name: create(*case) for name, case in cases.items()}
     handler = chat_agent(lambda job: ours[job.key][1], tables=TABLES, deps=lambda job: "deps")

@@ -24,7 +24,7 @@ from .._parts import NO_RESULT, Part, ended
 from .._sql import qualified
 from .._values import File, Row
 from ._files import FILES_MAX, Files
-from ._shorten import cut
+from ._shorten import cut, cut_input
 
 #: The fields in which Chat Completions has reasoning. pydantic-ai uses them as the ids of parts.
 REASONING_FIELDS = ("reasoning_content", "reasoning")
@@ -136,7 +136,7 @@ def _turns(row: Row, files: Files) -> Iterator[ModelMessage]:
                 name = part.get("toolName") or part["type"].removeprefix("tool-")
                 given = part["input"] if isinstance(part.get("input"), dict) else {}
                 said.append(
-                    ToolCallPart(name, cut(given, _CALL_MAX_CHARACTERS), part["toolCallId"])
+                    ToolCallPart(name, cut_input(given, _CALL_MAX_CHARACTERS), part["toolCallId"])
                 )
                 results.append(_result(name, part, files))
         if not all(isinstance(part, ThinkingPart) for part in said):

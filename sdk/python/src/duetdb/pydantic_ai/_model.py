@@ -43,7 +43,7 @@ class ModelSteps:
         self._answer = answer
         self._stall_seconds = stall_seconds
         # The `response` of this turn, or the text of the `retry` with which a hook has refused it.
-        # It can also have `usage`, `remedies`, and the ids of calls for `outputs`.
+        # It can also have the call's `usage`, and the `remedies` that its request has needed.
         self._outcome: dict[str, Any] = {}
         # The latest request and stream of this turn, unless the turn is stored or a hook skips it.
         self._request: ModelRequestContext | None = None
@@ -76,8 +76,7 @@ class ModelSteps:
         answer, outcome = self._answer, self._outcome
         response = _response(outcome) if "response" in outcome else ModelResponse([])
         if call_id:
-            hidden = [it for it in response.tool_calls if self._is_hidden(it.tool_call_id, outcome)]
-            given = next((it.args_as_dict() for it in hidden if it.tool_call_id == call_id), None)
+            given = self._hidden_inputs(outcome).get(call_id)
             answer.message = with_call(answer.message, output, call_id, given)
             return
         if self.holds_drafts and not response.tool_calls:
@@ -117,10 +116,6 @@ class ModelSteps:
         }
         if self.requests.remedies:
             outcome["remedies"] = self.requests.remedies
-        if self._request and "response" in outcome:
-            names = [tool.name for tool in self._request.model_request_parameters.output_tools]
-            calls = _response(outcome).tool_calls if names else []
-            outcome["outputs"] = [call.tool_call_id for call in calls if call.tool_name in names]
         await answer.report(outcome["usage"])
         answer.write(self._show(outcome))
         return outcome
@@ -164,17 +159,19 @@ class ModelSteps:
 
     def _show(self, outcome: dict[str, Any]) -> ChatMessage:
         # A hook can change the response after it was streamed.
+        hidden = self._hidden_inputs(outcome)
         parts = [
-            part | {"input": {}} if self._is_hidden(part.get("toolCallId"), outcome) else part
-            for part in _parts(outcome)
+            it | {"input": {}} if it.get("toolCallId") in hidden else it for it in _parts(outcome)
         ]
         message = revised(with_usage(self._answer.message, outcome.get("usage", [])))
         message = message | {"parts": [*message["parts"], {"type": "step-start"}, *parts]}
         is_draft = self.holds_drafts and "response" in outcome and not _response(outcome).tool_calls
         return without_draft(message) if is_draft else message
 
-    def _is_hidden(self, call_id: object, outcome: dict[str, Any]) -> bool:
-        return self.is_validated and call_id in outcome.get("outputs", [])
+    def _hidden_inputs(self, outcome: dict[str, Any]) -> dict[str, Any]:
+        """Returns the drafts in calls of output tools by their ids, if validators check them."""
+        calls = _response(outcome).tool_calls if self.is_validated and "response" in outcome else []
+        return {it.tool_call_id: it.args_as_dict() for it in calls if it.tool_kind == "output"}
 
 
 def _parts(outcome: dict[str, Any]) -> list[Part]:

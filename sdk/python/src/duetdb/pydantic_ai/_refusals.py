@@ -158,8 +158,11 @@ def _question_at(messages: list[ModelMessage], run_id: str | None) -> int:
 def _is_refusal(error: BaseException) -> bool:
     if status_of(error) in _REFUSING_STATUSES or isinstance(error, UserError | NotImplementedError):
         return True
-    is_named = isinstance(error, RuntimeError) and _ABOUT_FILES.search(str(error))
-    return bool(is_named) and not (isinstance(error, ModelAPIError) and error.retry_after)
+    if isinstance(error, ModelAPIError):
+        # Its own text has the name of the model, which can contain these words.
+        is_passing = status_of(error) == 429 or error.retry_after is not None
+        return not is_passing and bool(_ABOUT_FILES.search(str(error.body)))
+    return isinstance(error, RuntimeError) and bool(_ABOUT_FILES.search(str(error)))
 
 
 def _without_files(part: Any) -> Any:

@@ -16,6 +16,8 @@ from pydantic_ai.messages import (
     UserPromptPart,
 )
 
+from .._json import dumps
+
 #: Messages are dropped instead of cutting their texts below this.
 TEXT_MIN_CHARACTERS = 2000
 _LEFT_OUT = "(Earlier messages are left out.)"
@@ -35,6 +37,14 @@ def cut(value: Any, characters: int) -> Any:
     note = _CUT.search(value[-60:])
     rest = len(value) - characters + (int(note[1]) - len(note[0]) if note else 0)
     return f"{value[:characters]} ({rest} more characters are left out.)"
+
+
+def cut_input(given: dict[str, Any], characters: int) -> Any:
+    """Same as `cut`, but also for many short values. Providers demand that it stays an object."""
+    return {
+        name: each if _size(each) <= 2 * characters else cut(dumps(each), characters)
+        for name, each in cut(given, characters).items()
+    }
 
 
 def size(messages: Iterable[ModelMessage]) -> int:
@@ -65,7 +75,7 @@ def shortened(messages: Iterable[ModelMessage], characters: int) -> list[ModelMe
 
     def change(part: Any) -> Any:
         if isinstance(part, ToolCallPart):
-            return replace(part, args=cut(part.args_as_dict(), characters))
+            return replace(part, args=cut_input(part.args_as_dict(), characters))
         if isinstance(part, UserPromptPart | ToolReturnPart | TextPart | ThinkingPart):
             return replace(part, content=cut(part.content, characters))
         return part

@@ -5,5 +5,8 @@ import { createOpenAICompatible } from "@ai-sdk/openai-compatible";
 import { echo } from "./echo.js";
 import { apiKey, baseURL, model } from "./provider.js";
 
+// Without `includeUsage`, such a server reports no tokens for a stream.
+const settings = { name: "server", apiKey, includeUsage: true };
+
 export const languageModel =
-  baseURL && model ? createOpenAICompatible({ name: "server", baseURL, apiKey })(model) : echo;
+  baseURL && model ? createOpenAICompatible({ ...settings, baseURL })(model) : echo;

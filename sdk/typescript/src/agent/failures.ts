@@ -90,7 +90,9 @@ export function modelFailure<R>(job: Job<R>, cause: unknown): Error {
   if (seconds !== undefined) Job.internals(job).lease.delays.set(error, seconds);
   if (CALLER_STATUSES.includes(status) || (!isFinal && seconds !== undefined)) return error;
   const isTooLong = status === 413 || TOO_LONG.some((pattern) => pattern.test(text));
-  if (isTooLong || REFUSING_STATUSES.includes(status) || NO_VISION.test(text)) {
+  // The package of a provider can refuse a file before any request.
+  const isUnsupported = responses.some(({ name }) => name === "AI_UnsupportedFunctionalityError");
+  if (isTooLong || isUnsupported || REFUSING_STATUSES.includes(status) || NO_VISION.test(text)) {
     refusals.set(error, { isTooLong, status, text });
   }
   return error;

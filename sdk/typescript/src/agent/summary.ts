@@ -26,6 +26,8 @@ const READ_ROWS_MAX = 200;
 const SUMMARY_MAX_CHARACTERS = 20_000;
 /** If the model refuses a transcript of this size as too long, there is no summary. */
 const TRANSCRIPT_MIN_CHARACTERS = 500;
+/** If lines of this size do not fit into a transcript, the oldest are left out. */
+const LINE_MIN_CHARACTERS = 200;
 const INSTRUCTIONS =
   "Summarise this chat for the assistant that will continue it. Keep names, numbers, decisions, " +
   "the user's wishes, the results of tools and open tasks, also those of an earlier summary. " +
@@ -199,14 +201,22 @@ function transcript({ rows, earlier }: Leaving, characters: number): string {
       return `result of ${part.toolName}: ${JSON.stringify(part.output)}`;
     }),
   );
-  // Short lines stay whole, and the others share the rest.
-  let [left, most] = [characters - start.length, Infinity];
+  let left = characters - start.length;
+  const most = Math.max(shareOf(lines, left), LINE_MIN_CHARACTERS);
+  const short = lines.map((line) => cut(line, most));
+  const first = lines.findLastIndex(({ length }) => (left -= Math.min(length, most)) < 0) + 1;
+  return start + short.slice(first).join("\n\n");
+}
+
+/** Returns the length at which long lines must be cut, if the short ones stay whole. */
+function shareOf(lines: string[], characters: number): number {
+  let left = characters;
   for (const [at, { length }] of lines.toSorted((a, b) => a.length - b.length).entries()) {
-    most = Math.floor(left / (lines.length - at));
-    if (length > most) break;
+    const share = Math.floor(left / (lines.length - at));
+    if (length > share) return share;
     left -= length;
   }
-  return start + lines.map((line) => cut(line, Math.max(most, 0))).join("\n\n");
+  return Infinity;
 }
 
 function exchangeOf({ id, reply_to }: MessageRow): string {

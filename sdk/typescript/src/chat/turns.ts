@@ -28,7 +28,7 @@ export function toMessage(row: MessageRow, question?: MessageRow): UIMessage {
   } as UIMessage;
 }
 
-/** Leaves out blank texts, and the reasoning of a turn that has nothing else. */
+/** Leaves out blank texts, and the reasoning and markers of a turn that has nothing else. */
 export function wellFormedTurns(parts: Part[]): Part[] {
   const turns: Part[][] = [[]];
   for (const part of parts.filter((each) => !isBlank(each))) {
@@ -37,7 +37,9 @@ export function wellFormedTurns(parts: Part[]): Part[] {
     turns.at(-1)?.push(isUnparsed ? { ...part, input: {} } : part);
   }
   return turns.flatMap((turn) =>
-    turn.some(isContent) ? turn : turn.filter(({ type }) => !/^(reasoning|step-start)/.test(type)),
+    turn.some(isContent)
+      ? turn
+      : turn.filter(({ type }) => !/^(reasoning|custom|step-start)/.test(type)),
   );
 }
 

@@ -38,6 +38,10 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 20
+      # A test needs llama.cpp from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Run the full tier
         run: |
           # In a container the checkout belongs to another user, so git refuses to read or clone it

@@ -29,6 +29,9 @@ const DUET_TEST_FULL: &str = "DUET_TEST_FULL";
 const DUET_TEST_LARGE: &str = "DUET_TEST_LARGE";
 /// Environment variable with the Python that has the packages for the tests of the SDKs.
 const DUET_TEST_PYTHON: &str = "DUET_TEST_PYTHON";
+/// Environment variables with the paths of llama.cpp's server and of a small model for it.
+const DUET_TEST_LLAMA: &str = "DUET_TEST_LLAMA";
+const DUET_TEST_MODEL: &str = "DUET_TEST_MODEL";
 /// Environment variable with the Python that has the packages for the workers of the benchmark.
 const DUET_BENCH_PYTHON: &str = "DUET_BENCH_PYTHON";
 /// Environment variable with the directory into which `.ci/cpu-time.sh` writes.
@@ -205,6 +208,9 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     variables.push(("PYTHONDONTWRITEBYTECODE", OsString::new()));
     if tier.has_all() {
         setup::full::ensure()?;
+        let model = setup::model::file(workspace.root())?;
+        variables.push((DUET_TEST_MODEL, model.into()));
+        variables.push((DUET_TEST_LLAMA, setup::model::server()?.into()));
     }
     Ok(variables)
 }

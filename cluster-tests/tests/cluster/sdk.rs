@@ -123,6 +123,19 @@ async fn typescript(part: Part) {
 }
 
 #[tokio::test]
+async fn agents_satisfy_strict_providers() {
+    let tests = node_with(&["sdk/providers/strict.test.js".into()], &[]);
+    run_with(Cluster::start(1).await, tests).await;
+}
+
+#[tokio::test]
+#[ignore = "needs llama.cpp and a model"]
+async fn agents_answer_with_a_real_model() {
+    let tests = node_with(&["sdk/providers/real-model.test.js".into()], &[]);
+    run_with(Cluster::start(1).await, tests).await;
+}
+
+#[tokio::test]
 #[ignore = "kills workers 50 times and the leader 5 times"]
 async fn every_prompt_has_one_answer_despite_kills() {
     run_with_cluster(pytest("sdk/tests/test_kills.py")).await;

@@ -4,6 +4,7 @@
 //! Cargo itself checks the version of Rust (`rust-version` in Cargo.toml).
 
 pub mod full;
+pub mod model;
 pub mod python;
 
 use std::path::{Path, PathBuf};

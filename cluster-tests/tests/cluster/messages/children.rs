@@ -190,7 +190,7 @@ async fn a_join_has_the_results_in_its_order_and_can_follow_a_timeout() {
 }
 
 #[tokio::test]
-async fn the_first_outcome_is_final_and_reaches_a_dead_letter() {
+async fn outcomes_reach_a_dead_letter_and_only_failures_are_reopened() {
     let (own, parent) = family().await;
     let (a, b) = (parent.child("a").await, parent.child("b").await);
     let c = parent.child("c").await;
@@ -213,13 +213,14 @@ async fn the_first_outcome_is_final_and_reaches_a_dead_letter() {
     ] {
         own.given(&[again]).await;
         for _ in 0..count {
-            parent.next("tasks").await.ok("ACK {job} RESULT '2'").await;
+            let ack = format!("ACK {{job}} RESULT '{count}'");
+            parent.next("tasks").await.ok(&ack).await;
         }
     }
     let parent = parent.next("work").await;
-    assert_eq!(parent.join("first", &["a", "b"]).await, first);
-    let all = json!([done("a", json!(1)), failed("b", "twice"), failed("c", "no")]);
-    assert_eq!(parent.join("all", &["a", "b", "c"]).await, all);
+    let [a, b, c] = [("a", 1), ("b", 2), ("c", 2)].map(|(name, of)| done(name, json!(of)));
+    assert_eq!(parent.join("first", &["a", "b"]).await, json!([a, b]));
+    assert_eq!(parent.join("all", &["a", "b", "c"]).await, json!([a, b, c]));
     assert_sound(&own.cluster).await;
 }
 

@@ -261,6 +261,11 @@ impl Database {
         }
         // The tables of tests are small, so nothing else would run these queries in DataFusion.
         let planned = run(self.engine.query(read, &query, session, &params));
+        let planned = match planned {
+            // Some tests cancel their query at any moment.
+            Err(error) if error.code == types::ErrorCode::DeadlineExceeded => return Err(error),
+            planned => planned,
+        };
         let sorted = |rows: &Rows| {
             let mut texts = Vec::from_iter(rows.rows.iter().map(|row| format!("{row:?}")));
             texts.sort();

@@ -8,16 +8,17 @@ use cluster_tests::differential::postgres::Postgres;
 use cluster_tests::sql_files::{Server, examples, read};
 use cluster_tests::{Cluster, size};
 
-/// Runs the scripts on a cluster, on a node without the direct executor, and on PostgreSQL.
-async fn check(nodes: usize, scripts: Vec<(String, String)>) {
+/// Runs the scripts on a cluster and on PostgreSQL. The full tier, and the gate if `is_sampled`,
+/// also run them on a node without the direct executor.
+async fn check(nodes: usize, is_sampled: bool, scripts: Vec<(String, String)>) {
     let cluster = Cluster::start(nodes).await;
     let postgres = Postgres::start().await;
-    let planning = Cluster::start(1).await;
-    let servers = [
-        Server::duet(&cluster),
-        Server::without_direct_executor(&planning),
-        Server::postgres(&postgres),
-    ];
+    let planning = match size::by_tier(is_sampled, true) {
+        true => Some(Cluster::start(1).await),
+        false => None,
+    };
+    let mut servers = vec![Server::duet(&cluster), Server::postgres(&postgres)];
+    servers.extend(planning.as_ref().map(Server::without_direct_executor));
     let mut failures = Vec::new();
     for (name, script) in &scripts {
         let started = Instant::now();
@@ -61,7 +62,7 @@ async fn check_part(name: &str) {
     assert!(!scripts.is_empty(), "there are no files");
     // In the gate, one part checks that forwarded statements have the same results.
     let nodes = if name == PARTS[0] { 3 } else { size::nodes() };
-    check(nodes, scripts).await;
+    check(nodes, name == PARTS[1], scripts).await;
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
@@ -98,5 +99,5 @@ async fn examples_of_the_sql_reference_have_their_results() {
         // The name becomes that of the script's schema.
         (name.replace('-', "_"), script)
     });
-    check(size::nodes(), scripts.into()).await;
+    check(size::nodes(), false, scripts.into()).await;
 }

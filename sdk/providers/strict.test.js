@@ -10,11 +10,11 @@ import { PROVIDERS, StrictServer } from "./servers/index.js";
 
 const IS_FULL = Boolean(process.env.DUET_TEST_FULL);
 /** With the gate's seed, the sample has a small context, a stop, an edit and a deployment. */
-const SEED = process.env.DUET_TEST_SEED ?? (IS_FULL ? randomInt(2 ** 32) : 255);
+const SEED = process.env.DUET_TEST_SEED ?? (IS_FULL ? randomInt(2 ** 32) : 46687);
 /** The chats of the gate. In Python, they need the package of only one provider. */
 const SAMPLE = {
   typescript: ["anthropic", "compatible", "responses"],
-  python: ["deepseek", "responses", "completions"],
+  python: ["responses", "deepseek", "completions"],
 };
 const SAMPLE_QUESTIONS = 20;
 /** The default history has ten questions, of which the test demands all but the oldest. */

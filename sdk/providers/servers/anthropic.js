@@ -55,18 +55,18 @@ function check(request) {
     blocksOf(message?.content).flatMap((block) => (block.type === type ? [block[field]] : []));
   for (const [at, message] of messages.entries()) {
     const blocks = blocksOf(message.content);
-    // Source: the reference of the Messages API, which gives texts a minimum length.
+    // Source: the error that users report. pydantic-ai leaves such texts out.
     if (blocks.length === 0 || blocks.some(({ type, text }) => type === "text" && !text.trim())) {
       throw refusal("empty", "messages: text content blocks must be non-empty");
     }
-    // Source: "Handle tool calls" in Anthropic's guide to tool use.
+    // Source: anthropics/claude-code, issue 8210.
     const calls = ids(message, "tool_use", "id");
     const results = ids(messages[at + 1], "tool_result", "tool_use_id");
     if (String(calls.toSorted()) !== String(results.toSorted())) {
       const problem = "`tool_use` ids were found without `tool_result` blocks immediately after";
       throw refusal("results", `messages.${at}: ${problem}: ${calls}`);
     }
-    // Source: the reference of the Messages API, which has this pattern.
+    // Source: models/anthropic of pydantic-ai, which has reproduced the rule for the pattern.
     for (const id of calls) {
       if (!/^[\w-]+$/.test(id) || seen.has(id)) {
         throw refusal("ids", `messages.${at}: \`tool_use\` ids must be unique and well-formed`);
@@ -109,7 +109,7 @@ export const anthropic = {
   events,
   // Source: models/anthropic/_errors.py of pydantic-ai.
   tooLong: () => refusal("context", "prompt is too long: 213462 tokens > 200000 maximum"),
-  // Source: platform.claude.com/docs/en/api/rate-limits. The header has whole seconds.
+  // Source: _base_client.py of Anthropic's client, which reads this header.
   limited: (seconds) =>
     refusal("rate", "This request would exceed the rate limit for your organization.", {
       type: "rate_limit_error",

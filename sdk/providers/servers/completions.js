@@ -15,7 +15,7 @@ export const limited = (seconds) =>
     headers: { "retry-after-ms": seconds * 1000 },
   });
 
-// Source: the reference of Chat Completions, on the messages of assistants and tools.
+// Source: the types of messages in OpenAI's client, and the errors that users report.
 function checkTurns({ body }) {
   let open = [];
   for (const message of [...body.messages, { role: "user" }]) {
@@ -24,7 +24,6 @@ function checkTurns({ body }) {
       const problem = "must be followed by tool messages responding to each 'tool_call_id'";
       throw refusal("results", `An assistant message with 'tool_calls' ${problem}.`);
     }
-    // Source: the same, and the error that users of DeepSeek report.
     if (role === "assistant" && (content ?? calls?.[0]) === undefined) {
       throw refusal("empty", "Invalid assistant message: content or tool_calls must be set");
     }
@@ -45,7 +44,7 @@ function checkThinking({ body }, isStrict) {
         `Failed to deserialize the JSON body into the target type: ${problem}`,
       );
     }
-    // Sources: api-docs.deepseek.com/guides/thinking_mode; providers/deepseek.py of pydantic-ai.
+    // Source: providers/deepseek.py of pydantic-ai, after DeepSeek's guide to thinking.
     if (!calls?.length) continue;
     const [, own] = new RegExp(`^call_${body.model}_(\\d+)_`).exec(calls[0].id) ?? [];
     if (own ? reasoning !== `Thought ${own}.` : isStrict && typeof reasoning !== "string") {
@@ -71,7 +70,7 @@ function* events({ id, reasoning, text, calls, usage }, { body }, thinks = false
     });
   }
   yield delta({}, calls.length > 0 ? "tool_calls" : "stop");
-  // Source: the reference of Chat Completions, on `stream_options`.
+  // Source: the type of `stream_options` in OpenAI's client.
   if (body.stream_options?.include_usage) {
     const { inputTokens: input, outputTokens: output } = usage;
     const total = input + output;
@@ -104,7 +103,7 @@ const thinking = (model, isStrict) => ({
   },
   events: (turn, request) => events(turn, request, true),
   tooLong: () => refusal("context", TOO_LONG),
-  // Source: RFC 9110, section 10.2.3. A date has whole seconds.
+  // Source: _base_client.py of OpenAI's client, which also reads a date. That has whole seconds.
   limited(seconds) {
     const date = new Date(Math.ceil(Date.now() / 1000 + seconds) * 1000).toUTCString();
     return refusal("rate", "Too many requests.", { status: 429, headers: { "retry-after": date } });

@@ -28,7 +28,7 @@ function check({ body: { contents } }) {
       const problem = "comes immediately after a user turn or after a function response turn";
       throw refusal("order", `Please ensure that function call turn ${problem}.`);
     }
-    // Source: ai.google.dev/gemini-api/docs/thought-signatures. Earlier turns are not checked.
+    // Source: models/google.py of pydantic-ai, after Google's guide to thought signatures.
     const [{ functionCall, thoughtSignature: signature = "" }] = calls;
     const forms = [signature, Buffer.from(signature, "base64").toString()];
     if (at > question && !forms.includes(PLACEHOLDER) && forms[1] !== signed(functionCall.args)) {

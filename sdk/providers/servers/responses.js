@@ -16,7 +16,7 @@ function check({ body: { input }, storedItems }) {
     if (isReference && !storedItems.has(id)) {
       throw refusal("item", `Item with id '${id}' not found.`, { status: 404 });
     }
-    // Source of both: vercel/ai, issue 8811; `openai_send_reasoning_ids` in pydantic-ai.
+    // Source of both: `openai_send_reasoning_ids` in pydantic-ai, and users' reports.
     if (isReasoning(item) && !isOutput(input[at + 1] ?? {})) {
       const problem = "was provided without its required following item";
       throw refusal("following", `Item '${id}' of type 'reasoning' ${problem}.`);
@@ -26,7 +26,7 @@ function check({ body: { input }, storedItems }) {
       const problem = `was provided without its required 'reasoning' item: 'rs_${turn}'`;
       throw refusal("preceding", `Item '${id}' ${problem}.`);
     }
-    // Source: OpenAI's guide to function calling.
+    // Source: the errors that users report.
     const has = (other) => input.some((it) => it.type === other && it.call_id === item.call_id);
     if (item.call_id && !(has("function_call") && has("function_call_output"))) {
       throw refusal("results", `No tool output found for function call ${item.call_id}.`);

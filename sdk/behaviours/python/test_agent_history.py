@@ -1,13 +1,14 @@
 """The history that an agent's model gets, and what the agent does if a provider refuses it."""
 
 import json
+import re
 from base64 import b64encode
 
 from agent_chat import answer, ask, respond
 from agent_mock import PNG, Mock, refusal
 from agent_model import TABLES
 from helpers import one_attempt
-from pydantic_ai import Agent, BinaryContent, Tool
+from pydantic_ai import Agent, BinaryContent, RunContext, Tool
 from pydantic_ai.exceptions import ModelHTTPError
 from pydantic_ai.models.function import DeltaThinkingPart, DeltaToolCall, FunctionModel
 
@@ -59,6 +60,10 @@ def test_an_agent_halves_a_history_that_exceeds_the_context(root, alice, ns, run
     run(handler)
     assert answer(alice)["error"] == "the question is too long for the model"
     assert [each["role"] for each in mock.requests[-1]["messages"]] == ["system", "user"]
+    for refused in [refusal(413), refusal(400, "is longer than the maximum model length of 9")]:
+        ask(alice, "Why?", "d")
+        run(Mock(refused).handler(history_messages=0))
+        assert answer(alice, "d")["error"] == "the question is too long for the model"
 
 
 def test_an_agent_leaves_out_earlier_files_that_a_model_refuses(root, alice, ns, run):
@@ -118,7 +123,16 @@ def test_an_agent_shortens_large_parts_before_it_drops_messages(alice, run):
     large = called("y" * 225_000, text="x" * 225_000, rows=[1] * 30_000)
     fill(alice, ("I am Ada.", "Hello"), ("q" * 90_000, large), ("More", "z" * 225_000))
     ask(alice, "Who?")
-    run((mock := Mock()).handler(history_characters=20_000))
+    mock, seen = Mock(LOOK, "Done"), []
+    agent = Agent(mock.model)
+
+    @agent.tool
+    def look(ctx: RunContext):
+        seen.extend([ctx.messages[0].parts[0].content, ctx.prompt])
+
+    run(chat_agent(agent, tables=TABLES, history_characters=20_000))
+    # Programs of b694e21f rely on lists.
+    assert seen == [["I am Ada."], ["Who?"]]
     assert ("I am Ada." in mock.sent, len(mock.sent) < 21_000) == (True, True)
     assert mock.sent.count(" (222500 more characters are left out.)") == 3
 
@@ -130,6 +144,8 @@ def test_an_agent_reads_files_by_their_bytes(alice, run):
         ("application/xml", "Köln;1 €".encode("utf-8-sig")),
         ("text/plain", "Köln;1 €".encode("utf-16")),
         ("image/png", "Köln;1 €".encode("utf-16-be")),
+        ("text/csv", b"a\1b"),
+        ("application/json", b"a" * 60 + b"\0"),
         ("text/plain", b"PK\3\4\0\0"),
         ("image/jpeg", PNG),
     ]
@@ -140,7 +156,10 @@ def test_an_agent_reads_files_by_their_bytes(alice, run):
     alice.sql(sql, [message])
     run((mock := Mock()).handler())
     *texts, binary, image = mock.requests[0]["messages"][0]["content"]
-    assert [each["text"] for each in texts] == ["f:\nKöln;1 €"] * 5
+    assert [each["text"] for each in texts] == ["f:\nKöln;1 €"] * 5 + [
+        "f:\na\1b",
+        "f:\n" + "a" * 60,
+    ]
     assert "cannot read" in binary["text"]
     assert image["image_url"]["url"].startswith("data:image/png")
 
@@ -203,9 +222,13 @@ def test_each_asker_has_a_summary_of_a_shared_chat(root, alice, ns, run):
     agent = Agent(mock.model, tools=[Tool(lambda: "found", name="look", requires_approval=True)])
     tables = {"messages": "posts", "tokens": "words", "summaries": "summaries"}
     options = {"summarize": True, "history_messages": 1, "approval_timeout_seconds": 0.001}
-    handler = chat_agent(agent, tables=tables, **options)
+    page = (ROOT / "docs/pydantic-ai.md").read_text().replace("app.", f"{ns}.")
+    exec(re.search(r"def count\(.*?\n\n", page, re.DOTALL)[0], cap := {})
+    root.sql("CREATE USER TABLE usage (month TEXT PRIMARY KEY, tokens BIGINT NOT NULL)")
+    handler = chat_agent(agent, tables=tables, on_usage=cap["count"], **options)
     until(lambda: run(handler) or group(root, ns)["lag"] == 0)
     assert (len(mock.requests), "Short" in mock.sent) == (3, True)
     [message] = root.sql("SELECT ui_message FROM posts WHERE reply_to = '3'")
     assert len(message["ui_message"]["usage"]) == 3
     assert [len(user.sql("SELECT * FROM summaries")) for user in (alice, root)] == [1, 0]
+    assert alice.sql("SELECT tokens FROM usage") == [{"tokens": 39}]

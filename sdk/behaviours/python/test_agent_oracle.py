@@ -191,8 +191,10 @@ def test_an_agent_stores_no_refused_draft(root, alice, ns, run):
         return Card(number=mask(card.number))
 
     turns = [[["final_result", {"number": CARD}]]]
+    drafts = [[["final_result", {"text": text}]] for text in [CARD, "Secret"]]
     agents = {
         "masked": create(turns, {"output_type": Card, "validator": masked})[1],
+        "refused": create(drafts, {"output_type": no_card})[1],
         "exhausted": create([CARD], {"output_type": Card})[1],
     }
     root.sql(f"ALTER CONSUMER GROUP 'agent' ON {ns}.questions WITH (max_deliveries = 1)")

@@ -57,11 +57,12 @@ describe("histories", { concurrency: 3, timeout: 120_000 }, () => {
       ...said("SECRET", "reasoning", { anthropic: { signature: "s" } }),
       ...said("plain thought", "reasoning"),
       ...said("Looking", "text", { openai: { itemId: "SECRET", phase: "commentary" } }),
+      ...said("Cited", "text", { anthropic: { citations: [{ encrypted_index: "SECRET" }] } }),
       ...called("look", {}, { providerMetadata }),
     ]);
     const { ask } = await chat({ model, tools: { look: returning("found") } });
     await ask("One");
-    assert.equal(lastPrompt(model).match(/SECRET/g).length, 4);
+    assert.equal(lastPrompt(model).match(/SECRET/g).length, 5);
     await ask("Silent", { model: mock(() => [{ type: "custom", kind: "any.marker" }]) });
     const next = mock();
     await ask("Two", { model: next });
@@ -158,6 +159,7 @@ describe("histories", { concurrency: 3, timeout: 120_000 }, () => {
     ];
     const others = [
       ["image/jpeg", PNG[1]],
+      ["text/csv", [0x35, 0x80, 1]],
       ["text/plain", [1, 0, 0, 2, 200, 3]],
     ];
     await (await chat({ model })).ask("Files", {}, [...texts, ...others]);
@@ -167,6 +169,7 @@ describe("histories", { concurrency: 3, timeout: 120_000 }, () => {
       [
         ...texts.map(() => `f:\n${text}`),
         "image/png",
+        "f:\n5€\x01",
         "(The file f is attached, but you cannot read it.)",
       ],
     );

@@ -39,9 +39,13 @@ describe("reports", { concurrency: 3, timeout: 120_000 }, () => {
       ({ url, body }) => void (url.endsWith("/nack") && (nack = JSON.parse(body))),
     );
     const db = new Client(node.url, { namespace: ns });
+    const later = new Date(Date.now() + 610_000).toUTCString();
+    const [day, date, month, year, time] = later.split(/,? /);
     const cases = [
       [429, { "Retry-After": "600" }],
-      [429, { "Retry-After": new Date(Date.now() + 610_000).toUTCString() }],
+      [429, { "Retry-After": later }],
+      [429, { "Retry-After": `${day} ${month} ${date} ${time} ${year}`, "retry-after-ms": "-1" }],
+      [429, { "Retry-After": "soon 1" }, [{ retryDelay: "600s" }]],
       [429, { "Retry-After": "5", "retry-after-ms": "600000" }],
       [429, {}, [{ "@type": "type.googleapis.com/google.rpc.RetryInfo", retryDelay: "600.5s" }]],
       [429, { "Retry-After": "600" }, undefined, gateway],

@@ -10,7 +10,7 @@ export const MEDIA: Record<string, RegExp> = {
   "image/webp": /^RIFF.{4}WEBP/s,
   "application/pdf": /^%PDF-/,
 };
-/** A file with a larger share of control characters is no text. */
+/** A file with a larger share of control characters is no text, unless its type says so. */
 const CONTROLS_MAX_SHARE = 0.02;
 /** Tabs, the ends of lines and pages, and the escape of a terminal's colours. */
 const USUAL_CONTROLS = "\t\n\v\f\r\x1b";
@@ -21,12 +21,14 @@ export function mediaTypeOf(bytes: Uint8Array): string | undefined {
 }
 
 /** Returns the text of a file in UTF-8, UTF-16 or Windows-1252, or undefined if it is no text. */
-export function decodedText(bytes: Uint8Array): string | undefined {
+export function decodedText(bytes: Uint8Array, declared: string): string | undefined {
+  // Outside of a stream, Node.js 20 takes Windows-1252 for Latin-1, which has no euro sign.
   const decode = (encoding: string, fatal = false): string | undefined =>
-    tried(() => new TextDecoder(encoding, { fatal }).decode(bytes));
+    tried(() => new TextDecoder(encoding, { fatal }).decode(bytes, { stream: !fatal }));
   const wide = utf16Of(bytes);
   const text = wide ? decode(wide) : (decode("utf-8", true) ?? decode(narrowOf(bytes)));
   if (text === undefined) return undefined;
+  if (declared.startsWith("text/") && !text.includes("\0")) return text;
   const controls = [...text].filter((it) => it < " " && !USUAL_CONTROLS.includes(it)).length;
   return controls > text.length * CONTROLS_MAX_SHARE ? undefined : text.replaceAll("\0", "");
 }

@@ -105,12 +105,16 @@ function delayOf(responses: Record<string, unknown>[], text: string): number | u
     headers
       .flatMap(Object.entries<unknown>)
       .find(([key]) => key.toLowerCase() === name)?.[1] as string;
-  const number = (given?: string): number => (given?.trim() ? Number(given) : NaN);
+  const number = (given?: string): number => (/^\s*\.?\d/.test(given ?? "") ? Number(given) : NaN);
   const after = header("retry-after");
+  // `Date.parse` finds a date in almost any text, and takes one without a zone for local time.
+  const date = /\d\d:\d\d:\d\d/.test(after ?? "")
+    ? after?.replace(/^(\w{3} .* \d{4})$/, "$1 GMT")
+    : "";
   const seconds = [
     number(header("retry-after-ms")) / 1000,
     number(after),
-    (Date.parse(after ?? "") - Date.now()) / 1000,
+    (Date.parse(date ?? "") - Date.now()) / 1000,
     // Gemini has the delay in the `RetryInfo` of its body.
     number(/retryDelay\W+([\d.]+)s/.exec(text)?.[1]),
   ].find(Number.isFinite);

@@ -10,7 +10,7 @@ import { mapParts } from "./shorten.js";
 
 const UNREADABLE = { type: "text", value: "(The tool has run, but its result is lost.)" } as const;
 /** The fields of metadata that hold only for one prompt, or refer to what a provider has stored. */
-const BOUND = /signature|redacted|encrypted|item_?id|reasoning_?details/i;
+const BOUND = /signature|redacted|encrypted|item_?id|reasoning_?details|^citations$|^caller$/i;
 const METADATA = ["providerMetadata", "callProviderMetadata", "resultProviderMetadata"];
 
 export function toModelMessages({ ai, tools }: Context, parts: Part[]): Promise<ModelMessage[]> {

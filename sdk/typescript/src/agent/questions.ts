@@ -99,7 +99,7 @@ function contentOf(
   filename: string,
 ): TextPart | FilePart | undefined {
   const found = mediaTypeOf(bytes);
-  const content = found || bytes.length > TEXT_MAX_BYTES ? undefined : decodedText(bytes);
+  const content = found || bytes.length > TEXT_MAX_BYTES ? undefined : decodedText(bytes, declared);
   if (content !== undefined) return text(`${filename}:\n${content}`);
   const mediaType = found ?? declared;
   if (Object.hasOwn(MEDIA, mediaType)) {

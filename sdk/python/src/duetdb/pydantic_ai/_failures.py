@@ -15,7 +15,8 @@ _TRANSIENT_STATUSES = (408, 409, 429)
 # pydantic-ai recognises only some of the providers' texts.
 _OVERFLOW = re.compile(
     r"context[ _-]?(length|size|window|limit)|(prompt|input) (is )?too long|request_too_large"
-    r"|maximum prompt length|model token limit|(input|prompt) token count|reduce the length",
+    r"|maximum prompt length|model token limit|(input|prompt) token count|reduce the length"
+    r"|max(imum)?.model.len|too many (input )?tokens|`inputs` tokens|range of input length",
     re.IGNORECASE,
 )
 # pydantic-ai reads Gemini's body only for its own interface, not for Chat Completions.
@@ -53,6 +54,7 @@ def is_overflow(error: BaseException) -> bool:
     """Returns true if the request was too long for the context of a model."""
     return any(
         isinstance(each, ModelContextWindowExceededError)
+        or status_of(each) == 413
         or (
             isinstance(each, ModelAPIError)
             and status_of(each) not in _TRANSIENT_STATUSES

@@ -38,6 +38,8 @@ _BYTE_ORDER_MARKS = {
 }
 # Logs have escapes for colours, and files from DOS end with 0x1a.
 _CONTROL = re.compile(r"[\x00-\x06\x0e-\x19\x1c-\x1f]")
+# A file with a larger share of those is no text, unless its type says so and it has no NUL.
+_CONTROLS_MAX_SHARE = 0.02
 
 
 class Files:
@@ -85,9 +87,10 @@ class Files:
         name = join_surrogates(name[:_NAME_MAX_CHARACTERS])
         kinds = (kind for kind, start in _MEDIA.items() if re.match(start, data, re.DOTALL))
         kind = next(kinds, None)
-        text = None if kind else _text(data)
+        declared = declared.partition(";")[0].strip().lower()
+        text = None if kind else _text(data, declared)
         if text is None:
-            kind = kind or declared.partition(";")[0].strip().lower()
+            kind = kind or declared
         if kind in _MEDIA:
             self._bytes_left -= len(data)
             return BinaryContent(data, media_type=kind)
@@ -97,11 +100,14 @@ class Files:
         return f"(The file {name} is attached, but you cannot read it.)"
 
 
-def _text(data: bytes) -> str | None:
+def _text(data: bytes, declared: str) -> str | None:
     """Returns the text of a file, or None if it is binary."""
     marked = (name for mark, name in _BYTE_ORDER_MARKS.items() if data.startswith(mark))
     text = data.decode(next(marked, None) or _guessed_encoding(data), errors="replace")
-    return None if _CONTROL.search(text) else text
+    if declared.startswith("text/") and "\0" not in text:
+        return text
+    is_binary = _CONTROL.subn("", text)[1] > len(text) * _CONTROLS_MAX_SHARE
+    return None if is_binary else text.replace("\0", "")
 
 
 def _guessed_encoding(data: bytes) -> str:

@@ -78,12 +78,7 @@ class History:
             content = await _content(row, self._no_files, _FAILED_MAX_CHARACTERS)
         else:
             content = await _content(row, self._files, _QUESTION_MAX_CHARACTERS)
-        return [ModelRequest([UserPromptPart(prompt(content))])]
-
-
-def prompt(content: list[UserContent]) -> str | list[UserContent]:
-    """Returns a single text as a string, which is how `agent.run` usually gets it."""
-    return content[0] if len(content) == 1 and isinstance(content[0], str) else content
+        return [ModelRequest([UserPromptPart(content)])]
 
 
 def in_order(newest_first: list[list[ModelMessage]]) -> list[ModelMessage]:

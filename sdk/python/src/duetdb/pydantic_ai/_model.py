@@ -14,6 +14,7 @@ from pydantic_ai.messages import (
     ModelMessagesTypeAdapter,
     ModelResponse,
     ToolCallPart,
+    ToolReturnPart,
 )
 from pydantic_ai.models import Model, ModelRequestContext
 from pydantic_ai.result import AgentStream
@@ -24,7 +25,7 @@ from .._errors import Cancelled
 from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
 from ._answer import Answer, revised, with_usage
-from ._output import with_call, with_text, without_draft
+from ._output import with_call, with_text, without_draft, without_input
 from ._refusals import Requests, is_openai, models_of
 from ._usage import Usage, request_size, usage_of
 
@@ -70,6 +71,13 @@ class ModelSteps:
         request.messages = self.requests.prepare(request, run_id)
         self._request = request
         self._request_characters = request_size(request.messages, request.model_request_parameters)
+
+    def note_result(self, result: ToolReturnPart) -> None:
+        """Removes the draft in a call of an output tool that has refused it."""
+        calls = _response(self._outcome).tool_calls if "response" in self._outcome else []
+        outputs = [it.tool_call_id for it in calls if it.tool_kind == "output"]
+        if result.outcome != "success" and result.tool_call_id in outputs:
+            self._answer.message = without_input(self._answer.message, result.tool_call_id)
 
     def show_output(self, output: object, call_id: str | None) -> None:
         """Puts the output of the run into the last turn. `call_id` names an output tool's call."""

@@ -16,6 +16,13 @@ def without_draft(message: ChatMessage) -> ChatMessage:
     return message | {"parts": earlier + [part for part in turn if part["type"] != "text"]}
 
 
+def without_input(message: ChatMessage, call_id: str) -> ChatMessage:
+    """Returns a message without the input of a call in its last turn."""
+    earlier, turn = _split(message)
+    turn = [part | {"input": {}} if part.get("toolCallId") == call_id else part for part in turn]
+    return message | {"parts": earlier + turn}
+
+
 def with_text(message: ChatMessage, output: object, is_validated: bool) -> ChatMessage:
     """Returns a message whose last turn has the output instead of the text that it was made of."""
     earlier, turn = _split(message)

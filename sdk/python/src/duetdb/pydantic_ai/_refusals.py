@@ -58,8 +58,9 @@ class Requests:
     def prepare(self, request: ModelRequestContext, run_id: str | None) -> list[ModelMessage]:
         """Returns the messages to send."""
         at = _question_at(request.messages, run_id)
-        self._models, self._own = models_of(request.model), request.messages[at:]
-        self._earlier = with_parts(request.messages[:at], self._if_wanted)
+        self._models, messages = models_of(request.model), request.messages
+        self._own = with_parts(messages[at : at + 1], _as_text) + messages[at + 1 :]
+        self._earlier = with_parts(messages[:at], lambda it: _as_text(self._if_wanted(it)))
         return self._messages(self.remedies)
 
     def repeat(self, error: Exception) -> None:
@@ -153,6 +154,14 @@ def _question_at(messages: list[ModelMessage], run_id: str | None) -> int:
     ]
     own = (at for at in questions if messages[at].run_id == run_id)
     return next(own, questions[-1] if questions else 0)
+
+
+def _as_text(part: Any) -> Any:
+    """The agent's hooks get each question as a list. The model gets a single text as a string."""
+    match part:
+        case UserPromptPart(content=[str(text)]):
+            return replace(part, content=text)
+    return part
 
 
 def _is_refusal(error: BaseException) -> bool:

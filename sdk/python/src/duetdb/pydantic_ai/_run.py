@@ -37,7 +37,6 @@ from pydantic_graph import End
 
 from .._errors import Reject
 from ._answer import Answer
-from ._history import prompt
 from ._model import ModelSteps, check_complete
 from ._tools import ToolSteps
 
@@ -152,13 +151,14 @@ async def converse(
             async with node.stream(run.ctx) as events:
                 async for event in events:
                     if isinstance(event, ToolResultEvent):
+                        models.note_result(event.part)
                         await tools.note_result(event.part)
                     elif event.event_kind == "model_response_rejected":
                         answer.withdraw_draft()
 
     with agent.parallel_tool_call_execution_mode("sequential"):
         async with agent.iter(
-            prompt(question),
+            question,
             message_history=history,
             deps=deps,
             capabilities=[outer, _Inner(tools, stream), ReinjectSystemPrompt(id=None)],

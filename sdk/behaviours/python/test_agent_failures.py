@@ -4,6 +4,7 @@ import asyncio
 import re
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
+from functools import partial
 from typing import Annotated
 from unittest.mock import patch
 
@@ -142,14 +143,36 @@ def test_an_agent_reports_the_usage_of_each_call_once(root, alice, ns, run):
     assert (todos(alice), calls(alice, "output")) == (["served"] * 2 + ["tool:delegate"] * 2, [30])
 
 
-def test_a_monthly_cap_ends_an_answer_without_a_dead_letter(root, alice, ns, run):
+def capped(root, ns, agent, **options):
+    """Returns the manual's handler, with a cap that two calls reach."""
     page = re.sub(r"\b(chat|app)\.", f"{ns}.", (ROOT / "docs/pydantic-ai.md").read_text())
     code = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[1].replace("1000000", "20")
-    exec(code, names := {"agent": Agent(Mock().model), "chat_agent": chat_agent})
+    exec(code, names := {"agent": agent, "chat_agent": partial(chat_agent, **options)})
     root.sql("CREATE USER TABLE usage (month TEXT PRIMARY KEY, tokens BIGINT NOT NULL)")
+    return names["answer"]
+
+
+def test_a_monthly_cap_lets_an_approved_tool_run(root, alice, ns, run):
+    async def pay():
+        tool_call().job.write(TODO, ["paid"])
+
+    mock = Mock([["unknown", {}]], [["pay", {}]], "Done")
+    handler = capped(root, ns, Agent(mock.model, tools=[Tool(pay, requires_approval=True)]))
+    ask(alice, "Pay?")
+    run(handler)
+    respond(alice, {"approved": True})
+    run(handler)
+    assert (todos(alice), len(mock.requests)) == (["paid"], 2)
+    assert answer(alice)["error"] == "You have used this month's tokens."
+
+
+def test_a_monthly_cap_ends_an_answer_without_a_dead_letter(root, alice, ns, run):
+    root.sql((ROOT / "examples/chat/summaries.sql").read_text().replace("chat.", f"{ns}."))
     for _ in range(3):
         ask(alice, "Why?")
-    run(names["answer"])
+    # The third question would begin with a summary.
+    options = {"summarize": {"table": "summaries"}, "history_messages": 2}
+    run(capped(root, ns, Agent(Mock().model), **options))
     assert answer(alice)["error"] == "You have used this month's tokens."
     assert alice.sql("SELECT tokens FROM usage") == [{"tokens": 26}]
     assert (group(root, ns)["lag"], group(root, ns)["dead_lettered"]) == (0, 0)

@@ -3,6 +3,7 @@
 import json
 import re
 from base64 import b64encode
+from unittest.mock import patch
 
 from agent_chat import answer, ask, respond
 from agent_mock import PNG, Mock, refusal
@@ -12,7 +13,7 @@ from pydantic_ai import Agent, BinaryContent, RunContext, Tool
 from pydantic_ai.exceptions import ModelHTTPError
 from pydantic_ai.models.function import DeltaThinkingPart, DeltaToolCall, FunctionModel
 
-from duetdb import Upload
+from duetdb import AsyncJob, Upload
 from duetdb.pydantic_ai import chat_agent
 from harness import ROOT, group, until
 
@@ -202,6 +203,32 @@ def test_an_agent_summarises_what_leaves_its_window(root, alice, ns, run, caplog
         [],
         ["the summary of a chat has failed"],
     )
+
+
+def test_a_summary_outlasts_a_halved_history(root, alice, ns, run):
+    root.sql((ROOT / "examples/chat/summaries.sql").read_text().replace("chat.", f"{ns}."))
+    # In the second chat, the summary is all of the history, and is itself too long.
+    for chat, count, text in [("c", 8, "Ada"), ("d", 1, "Ada" + "s" * 3000)]:
+        fill(alice, *[(f"<{at}>" + "x" * 600, "Yes") for at in range(5)], chat=chat)
+        mock = Mock(refuse=context_of(1300))
+        options = {"summarize": {"table": "summaries", "model": Mock(text).model}}
+        agent = Agent(mock.model, system_prompt="Be brief.")
+        ask(alice, "Who?", chat)
+        run(chat_agent(agent, tables=TABLES, history_messages=count, **options))
+        assert (answer(alice, chat)["body"], len(mock.requests) > 1) == ("Done", True)
+        assert re.search(r"Be brief.*A summary of.*Ada.*left out.*Who", mock.sent)
+
+
+def test_an_agent_downloads_few_files_for_a_question(root, alice, ns, run):
+    root.sql((ROOT / "examples/chat/summaries.sql").read_text().replace("chat.", f"{ns}."))
+    sql = """INSERT INTO messages (id, chat_id, author, body, attachment)
+             VALUES ($1, 'c', 'guest', 'See', FILE('f'))"""
+    for at in range(20):
+        alice.sql(sql, [f"000{at}"], files={"f": Upload(b"\1\0\0\2\3", "a.bin")})
+    ask(alice, "Why?")
+    with patch.object(AsyncJob, "download", autospec=True, side_effect=AsyncJob.download) as spy:
+        run(Mock().handler(summarize={"table": "summaries"}, history_messages=8))
+    assert (answer(alice)["body"], spy.call_count) == ("Done", 16)
 
 
 def test_each_asker_has_a_summary_of_a_shared_chat(root, alice, ns, run):

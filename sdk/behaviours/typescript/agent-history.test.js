@@ -249,6 +249,24 @@ describe("histories", { concurrency: 3, timeout: 120_000 }, () => {
     assert.deepEqual(await seenBy(alice), ["SUM fact 1", "SUM fact 1"]);
   });
 
+  test("an_agent_downloads_few_files_for_a_question", async () => {
+    const { root, ns, send, model } = await summarizing({ historyMessages: 40 });
+    const sql = `INSERT INTO messages (id, chat_id, author, body, attachment)
+                 VALUES ($1, 'c', 'guest', 'See', FILE('f'))`;
+    const options = { asUser: ns, files: { f: new Blob([new Uint8Array([1, 0, 0, 2, 3])]) } };
+    await Promise.all(Array.from({ length: 20 }, (_, n) => root.sql(sql, [`000${n}`], options)));
+    await send("Hi");
+    const tables = { messages: "messages", tokens: "tokens", summaries: "summaries" };
+    const agent = chatAgent({ tables, model, summarize: true, historyMessages: 40 });
+    let downloads = 0;
+    await drain(root, (job) => {
+      const download = job.download.bind(job);
+      job.download = (...given) => ((downloads += 1), download(...given));
+      return agent(job);
+    });
+    assert.deepEqual([downloads, lastPrompt(model).match(/cannot read/g).length], [16, 20]);
+  });
+
   test("a_failed_summary_does_not_fail_its_question", async () => {
     const app = await summarizing();
     await earlier(app, 120, { text: (n) => `fact ${n}. ${"x".repeat(300)}` });

@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { describe, test } from "node:test";
 
 import { createGateway } from "ai";
-import { Client } from "duetdb";
+import { Client, RetryLater } from "duetdb";
 import { chatAgent, Decline, waitForApprovals } from "duetdb/ai";
 import { z } from "zod";
 
@@ -147,6 +147,53 @@ describe("reports", { concurrency: 3, timeout: 120_000 }, () => {
       z.number().max(1000).pipe(toCents),
     );
     assert.deepEqual(inputs, [{ amount: 700 }, ...Array(2).fill({ amount: 500, currency: "EUR" })]);
+  });
+
+  test("a_waiting_call_meets_its_new_input_schema (without an approval)", async () => {
+    const execute = () => Promise.reject(new RetryLater(0.001));
+    const [model, plain, cents] = [
+      scripted(["plain", "cents"].flatMap((name) => called(name, { amount: 5 }))),
+      ...[z.number(), toCents].map((amount) => ({ inputSchema: z.object({ amount }), execute })),
+    ];
+    const { root, send, run } = await chat({ model });
+    await send("Pay");
+    const handler = chatAgent({ tables, model, tools: { plain, cents } });
+    const worker = root.worker("questions", "agent", (job) =>
+      handler(job).finally(() => void worker.stop()),
+    );
+    await worker.run({ signals: false });
+    const inputs = [];
+    const inputSchema = z.object({ amount: toCents, currency: z.string().default("EUR") });
+    const tool = { inputSchema, execute: (input) => void inputs.push(input) };
+    await until(async () => (await run({ tools: { plain: tool, cents: tool } })).body);
+    assert.deepEqual(inputs, Array(2).fill({ amount: 500, currency: "EUR" }));
+  });
+
+  test("a_large_input_fits_into_its_step", async () => {
+    const [text, lengths] = [" ".padEnd(600_000, "x"), []];
+    const execute = (input) => void lengths.push(input.text.length);
+    const tools = {
+      same: { inputSchema: z.object({ text: z.string() }), execute },
+      changed: {
+        inputSchema: z.object({ text: z.string().transform((it) => it.slice(1)) }),
+        execute,
+      },
+    };
+    const model = scripted(called("same", { text }), called("changed", { text }));
+    const { body } = await (await chat({ model, tools })).ask("Save");
+    assert.deepEqual([body, lengths], ["Done", [600_000, 599_999]]);
+  });
+
+  test("a_monthly_cap_lets_an_approved_tool_run", async () => {
+    const model = scripted(called("pay"));
+    const { alice, ask, approve, run } = await chat({
+      model: () => (model.doStreamCalls.length > 0 ? Promise.reject(new Decline("Used")) : model),
+      tools: { pay: anyInput((_, { job }) => job.write(ADD, ["paid"])) },
+      toolApproval: { pay: "user-approval" },
+      settings: { prepareStep: () => ({ instructions: "These last." }) },
+    });
+    await approve(await ask("Pay"));
+    assert.deepEqual([(await run()).error, await todos(alice)], ["Used", ["paid"]]);
   });
 
   test("an_agent_reports_the_usage_of_each_call_once", async () => {

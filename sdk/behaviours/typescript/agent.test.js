@@ -21,6 +21,7 @@ import {
   tables,
   todos,
 } from "./agents.js";
+import { finished } from "./mocks.js";
 import { ask, drain, group, proxy, refuseSpawn, setUp, TASKS, until, work } from "./support.js";
 
 const { url, control, stop } = await startProvider();
@@ -297,16 +298,18 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
       { type: "text-start", id: "t" },
       { type: "text-delta", id: "t", delta: "Take 2" },
     ];
-    const cut = new MockLanguageModelV4({
-      doStream: () => ({ stream: ReadableStream.from(half) }),
-    });
-    const choose = ({ row }) => (row.body === "cut" ? cut : model);
+    const streaming = (parts) =>
+      new MockLanguageModelV4({ doStream: () => ({ stream: ReadableStream.from(parts) }) });
+    // The packages of most providers report a stream without a finish like this.
+    const interrupted = { ...finished(), finishReason: { unified: "interrupted" } };
+    const cut = { cut: streaming(half), interrupted: streaming([...half, interrupted]) };
+    const choose = ({ row }) => cut[row.body] ?? model;
     const { alice, chat } = await start(t, { model: choose, tools: { add }, maxTurns: 3 });
     await chat.sendMessage({ text: script({ calls: [["add", { title: "again" }]] }) });
     assert.match(chat.error.message, /after 3 turns/);
     assert.deepEqual(await todos(alice), ["again", "again"]);
     const broken = ["error", "abort"].map((finish) => script({ text: "Take 2", finish }));
-    for (const text of ["cut", ...broken]) {
+    for (const text of [...Object.keys(cut), ...broken]) {
       await chat.sendMessage({ text });
       assert.deepEqual([chat.error?.message, outline(chat)], ["the model has failed", []]);
     }

@@ -10,6 +10,7 @@ import { Job } from "../job.js";
 import { approvalOf, approvals, failed, isRunning, type ChatMessage, type Part } from "../parts.js";
 import { StoredAnswer, type Change } from "./answer.js";
 import { Decline, refusalOf, showable, textForUser } from "./failures.js";
+import { rawInputOf, storedInputs, type StoredInputs } from "./inputs.js";
 import { library } from "./library.js";
 import { ModelCall, type Request } from "./model.js";
 import { checkedOptions, valueFor, type AgentOptions, type Context } from "./options.js";
@@ -19,10 +20,9 @@ import { readHistory, summarize } from "./summary.js";
 import { runTool, type ToolSettings } from "./tools.js";
 
 /** What later steps need from a call of the model. */
-interface Turn extends TurnRecord {
+interface Turn extends TurnRecord, StoredInputs {
   /** The start of the idempotency keys of its calls. Providers do not promise unique ids. */
   key: string;
-  rawInputs: Record<string, unknown>;
   concessions?: Concessions;
   /** True if it has exceeded `maxTurns`. Only its usage is stored then. */
   isExcess?: boolean;
@@ -134,13 +134,15 @@ class Run {
       prompt: { concessions },
     } = await this.#prepared();
     const number = turnStarts(before.parts).length;
-    const turn = { key, rawInputs: call.rawInputs, usage, number, hasLastingSettings, concessions };
+    const turn = { key, usage, number, hasLastingSettings, concessions };
     // Only the last turn sets it, because no chunk takes metadata back from a page.
     const metadata =
       isLast && call.cutBy
         ? { ...(message.metadata as object), finishReason: call.cutBy }
         : message.metadata;
-    return { ...this.answer.changeTo({ ...message, parts, metadata }), isLast, isStopped, ...turn };
+    const change = this.answer.changeTo({ ...message, parts, metadata });
+    const inputs = storedInputs(this.context, Object.values(change.changed), call.rawInputs);
+    return { ...change, isLast, isStopped, ...turn, ...inputs };
   }
 
   /** Streams one turn. If the provider refuses its prompt, this tries smaller and plainer ones. */
@@ -197,13 +199,12 @@ class Run {
   }
 
   /** Runs them one after the other, because each step replaces the whole row. */
-  async #runTools({ key, rawInputs }: Turn): Promise<void> {
+  async #runTools(turn: Turn): Promise<void> {
     const { parts } = this.answer.message;
     const settings = async (): Promise<ToolSettings> => (await this.#prepared()).forTools(parts);
-    const inputs = new Map<unknown, unknown>(Object.entries(rawInputs));
     for (const [at, part] of parts.entries()) {
       if (!isRunning(part) || part.providerExecuted) continue;
-      const [idempotencyKey, rawInput] = [`${key}-${at}`, inputs.get(part.toolCallId)];
+      const [idempotencyKey, rawInput] = [`${turn.key}-${at}`, rawInputOf(part, turn)];
       await runTool(this.context, this.answer, { at, idempotencyKey, rawInput, settings });
     }
   }

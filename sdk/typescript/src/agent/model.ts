@@ -6,6 +6,7 @@ import { defined, DELTAS, type Part, type Usage } from "../parts.js";
 import { json, repaired } from "../values.js";
 import { after, onAbort } from "../waiting.js";
 import { modelFailure, showable } from "./failures.js";
+import { isJson, type RawInput } from "./inputs.js";
 import type { Context } from "./options.js";
 import { sizeOf } from "./shorten.js";
 
@@ -19,12 +20,12 @@ const CHARACTERS_PER_TOKEN = 4;
 
 export class ModelCall {
   /** By the ids of calls, the inputs as the model has written them. */
-  readonly rawInputs: Record<string, unknown> = {};
+  readonly rawInputs = new Map<string, RawInput>();
   /** The finish reason if the model was cut off, such as `length`. Its calls must not run then. */
   cutBy: string | undefined;
   /** True if the provider has paused a long turn, which the next call continues. */
   isPaused = false;
-  readonly #rawByParsed = new Map<unknown, unknown>();
+  readonly #rawByParsed = new Map<unknown, RawInput | undefined>();
   /** By the model's id, that of the latest call which has had it. */
   readonly #ids = new Map<string, string>();
   /** The ids of the calls whose inputs have ended. */
@@ -116,9 +117,11 @@ export class ModelCall {
     const schema = ai.asSchema<unknown>(tool.inputSchema);
     const inputSchema = ai.jsonSchema(() => schema.jsonSchema, {
       validate: async (value) => {
-        const raw = structuredClone(value);
+        const raw = wellFormed(value);
         const result = (await schema.validate?.(value)) ?? { success: true, value };
-        if (result.success) this.#rawByParsed.set(result.value, raw);
+        if (result.success) {
+          this.#rawByParsed.set(result.value, { value: raw, isNeeded: !isJson(result.value) });
+        }
         return result;
       },
     });
@@ -146,7 +149,8 @@ export class ModelCall {
   #noteCall(given: string, input: unknown): void {
     const id = this.#ids.get(given) ?? given;
     this.#complete.add(id);
-    if (this.#rawByParsed.has(input)) this.rawInputs[id] = wellFormed(this.#rawByParsed.get(input));
+    const raw = this.#rawByParsed.get(input);
+    if (raw) this.rawInputs.set(id, raw);
   }
 
   #note(part: TextStreamPart<ToolSet> | undefined): asserts part {
@@ -161,7 +165,8 @@ export class ModelCall {
     const { finishReason: reason, rawFinishReason: raw } = part;
     // The AI SDK makes a finish up if the provider has sent none.
     const isBroken = reason === "other" && (!raw || FAILED_FINISH.test(raw));
-    if (reason === "error" || isBroken) throw modelFailure(job, raw ?? "no finish");
+    if (reason === "error" || reason === "interrupted" || isBroken)
+      throw modelFailure(job, raw ?? "no finish");
     this.isPaused = raw === "pause_turn";
     if (reason !== "stop" && reason !== "tool-calls" && !this.isPaused) this.cutBy = reason;
   }

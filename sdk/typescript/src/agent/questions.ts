@@ -36,6 +36,8 @@ interface Attached {
 export class Questions {
   #filesLeft = FILES_MAX;
   #bytesLeft = FILES_MAX_BYTES;
+  /** This also counts the files that turn out to be unreadable. */
+  #downloadsLeft = FILES_MAX;
 
   constructor(
     private readonly job: Job<MessageRow>,
@@ -66,6 +68,7 @@ export class Questions {
       .map(inlineFile);
     if (!cell) return inline;
     const read: Attached["read"] = async () => {
+      if ((this.#downloadsLeft -= 1) < 0) return undefined;
       try {
         return new Uint8Array(await (await this.job.download(cell, this.table)).arrayBuffer());
       } catch (error) {

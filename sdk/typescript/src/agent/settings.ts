@@ -2,7 +2,9 @@
 
 import type { LanguageModel, ModelMessage, PrepareStepFunction, ToolSet } from "ai";
 
+import { isA } from "../failure.js";
 import { defined, isRecord, textOf, type Part, type Usage } from "../parts.js";
+import { Decline } from "./failures.js";
 import { valueFor, type Context, type Settings } from "./options.js";
 import type { Prompt } from "./prompt.js";
 import { callOf, type ToolSettings } from "./tools.js";
@@ -91,10 +93,17 @@ export class Preparation {
   /** Repeats the calls of an earlier run whose results last. Those need not be JSON. */
   async #catchUp(parts: Part[], settings: Settings): Promise<void> {
     const { job, options } = this.context;
-    for (const { number = 0, hasLastingSettings } of this.turns) {
+    for (const { number = 0, hasLastingSettings, usage } of this.turns) {
       if (!hasLastingSettings || number < this.#nextNumber) continue;
       const before = parts.slice(0, turnStarts(parts)[number]);
-      await this.#call(before, settings, await valueFor(job, options.model));
+      let model: LanguageModel = usage?.model ?? "";
+      try {
+        model = await valueFor(job, options.model);
+      } catch (error) {
+        // That declines a new call of the model, but not the tools of an earlier one.
+        if (!isA(error, Decline)) throw error;
+      }
+      await this.#call(before, settings, model);
     }
   }
 

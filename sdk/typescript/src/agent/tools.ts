@@ -5,7 +5,7 @@ import type { FlexibleSchema, ModelMessage, Tool } from "ai";
 import { DuetError, Reject } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
-import { approvalOf, defined, failed, type Part } from "../parts.js";
+import { defined, failed, type Part } from "../parts.js";
 import { jsonWithBytes, repaired } from "../values.js";
 import type { StoredAnswer } from "./answer.js";
 import { causesOf, isVerdict } from "./failures.js";
@@ -29,7 +29,7 @@ export interface ToolCall {
   /** The position of its part in the answer. */
   at: number;
   idempotencyKey: string;
-  /** The input as the model has written it. The steps of release b694e21f have only some. */
+  /** The input as the model has written it, unless only the parsed one is stored. */
   rawInput: unknown;
   settings: () => Promise<ToolSettings>;
 }
@@ -96,11 +96,10 @@ async function execute(
   const [{ job, tools }, { toolName, toolCallId }] = [context, callOf(part)];
   const tool: Tool | undefined = tools[toolName];
   if (!tool?.execute) throw new Error(`The tool ${toolName} cannot run in the worker.`);
-  const raw = rawInput === undefined ? rawInputOf(part) : rawInput;
   let input = structuredClone(part.input);
-  if (raw !== undefined) {
+  if (rawInput !== undefined) {
     const refine = settings.experimental_refineToolInput?.[toolName] ?? ((it: unknown) => it);
-    input = await refine(await parsed(context, tool.inputSchema, structuredClone(raw)));
+    input = await refine(await parsed(context, tool.inputSchema, structuredClone(rawInput)));
   }
   const own = { job, idempotencyKey };
   const given = (settings.toolsContext as Record<string, object> | undefined)?.[toolName];
@@ -120,12 +119,6 @@ async function execute(
     for await (const each of results) result = each;
   }
   return result;
-}
-
-/** An approval has the model's input if the schema has changed it. Other calls do not tell. */
-function rawInputOf(part: Part): unknown {
-  const approval = approvalOf(part);
-  return approval && ("inputSchemaInput" in approval ? approval.inputSchemaInput : part.input);
 }
 
 async function parsed(

@@ -41,6 +41,7 @@ def chat_agent(
     approval_timeout_seconds: float = 86400,
     stall_seconds: float = 120,
     on_error: Callable[[Exception], str] = explain,
+    before_model: Callable[[AsyncJob], object] = lambda job: None,
     on_usage: Callable[[Usage, AsyncJob], object] | None = None,
     summarize: Summarize | bool = False,
     dead_letter_on_schema_error: bool = False,
@@ -49,12 +50,14 @@ def chat_agent(
 
     `deps`, and `agent` if it is a function, are called in each run of a job, and can be async.
     `on_error` returns the text that the user sees when a tool or the last attempt has failed.
+    `before_model` runs before each call of a model that is not replayed, and can be async.
     `on_usage` gets the tokens of each call of a model, and can be async. Its writes commit once.
     """
     if not (isinstance(agent, AbstractAgent) or callable(agent)):
         raise TypeError(f"agent must be an Agent or a function, not {type(agent).__name__}")
-    if not (callable(deps) and callable(on_error) and (on_usage is None or callable(on_usage))):
-        raise TypeError("deps, on_error and on_usage must be functions")
+    functions = (deps, on_error, before_model)
+    if not (all(map(callable, functions)) and (on_usage is None or callable(on_usage))):
+        raise TypeError("deps, on_error, before_model and on_usage must be functions")
     names = tables if isinstance(tables, Mapping) else {}
     if not all(isinstance(names.get(each), str) for each in ("messages", "tokens")):
         raise TypeError("tables must be a dict with the names of `messages` and `tokens`")
@@ -91,7 +94,7 @@ def chat_agent(
         await converse(chosen, dependencies, messages, question, outer, max_turns)
 
     async def handle(job: AsyncJob) -> None:
-        await _end(Answer(job, tables, on_usage), respond, on_error)
+        await _end(Answer(job, tables, before_model, on_usage), respond, on_error)
 
     return handle
 

@@ -39,7 +39,11 @@ class Answer:
     """The message so far. A later run builds it again from the results of the steps."""
 
     def __init__(
-        self, job: AsyncJob, tables: Tables, on_usage: Callable[[Usage, AsyncJob], object] | None
+        self,
+        job: AsyncJob,
+        tables: Tables,
+        before_model: Callable[[AsyncJob], object],
+        on_usage: Callable[[Usage, AsyncJob], object] | None,
     ) -> None:
         self.job = job
         self.tables = tables
@@ -48,6 +52,7 @@ class Answer:
         self.cut_by: str | None = None
         #: True if the stored row has a draft that the agent has refused since.
         self.has_stored_draft = False
+        self._before_model = before_model
         self._on_usage = on_usage
         # The usage that is in the message, but that no step has reported.
         self._unreported: list[Usage] = []
@@ -90,6 +95,10 @@ class Answer:
     def withdraw_draft(self) -> None:
         """Removes the text of the last turn, which the agent has refused."""
         self.message, self.has_stored_draft = without_draft(self.message), True
+
+    async def announce_call(self) -> None:
+        """Calls `before_model`, which can decline. The caller is a step, so a replay skips it."""
+        await awaited(self._before_model(self.job))
 
     async def report(self, usage: list[Usage]) -> None:
         """Calls `on_usage`, whose writes commit with the caller's step."""

@@ -112,6 +112,7 @@ class ModelSteps:
 
     async def _stream(self, open_stream: OpenStream) -> dict[str, Any]:
         answer, job = self._answer, self._answer.job
+        await answer.announce_call()
         async with aclosing(self._chunks(open_stream)) as chunks:
             streamed = await job.stream(chunks, answer.tables["tokens"], message=answer.message)
         if job.cancelled and not self._outcome:

@@ -21,7 +21,7 @@ from pydantic_ai.models import Model, ModelRequestContext
 
 from ._failures import TooLong, delay_of, is_overflow, members, status_of
 from ._history import REASONING_FIELDS
-from ._shorten import fitted, size, with_parts
+from ._shorten import fitted_with_summary, size, with_parts
 
 _REFUSING_STATUSES = (400, 404, 415, 422)
 # llama.cpp refuses an image with the status 500.
@@ -99,7 +99,9 @@ class Requests:
         history = self._earlier
         if remedies.get("no_files"):
             history = with_parts(history, _without_files)
-        return fitted(history, remedies["characters"]) if "characters" in remedies else history
+        if "characters" in remedies:
+            history = fitted_with_summary(history, remedies["characters"])
+        return history
 
     def _messages(self, remedies: Remedies) -> list[ModelMessage]:
         messages, unsigned = self._history(remedies)[:], remedies.get("unsigned", 0)

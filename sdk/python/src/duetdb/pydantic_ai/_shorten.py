@@ -20,6 +20,8 @@ from .._json import dumps
 
 #: Messages are dropped instead of cutting their texts below this.
 TEXT_MIN_CHARACTERS = 2000
+#: The start of the message with a summary.
+INTRODUCTION = "(A summary of the earlier messages of this chat:)\n"
 _LEFT_OUT = "(Earlier messages are left out.)"
 _CUT = re.compile(r" \((\d{1,12}) more characters are left out\.\)$")
 # The parts that a conversation consists of. Others, such as system prompts, always stay.
@@ -102,6 +104,25 @@ def fitted(messages: list[ModelMessage], characters: int) -> list[ModelMessage]:
     has_room = kept[start:] or characters >= len(_LEFT_OUT)
     note = [ModelRequest([UserPromptPart(_LEFT_OUT)])] if has_room else []
     return [*standing, *note, *kept[start:]]
+
+
+def fitted_with_summary(messages: list[ModelMessage], characters: int) -> list[ModelMessage]:
+    """Same as `fitted`, but a summary at the start stays, with at most half of the characters."""
+    first: Any = messages[0] if messages else ModelRequest([])
+    at = next((at for at, part in enumerate(first.parts) if _is_summary(part)), None)
+    if at is None:
+        return fitted(messages, characters)
+    *before, summary = first.parts[: at + 1]
+    text = INTRODUCTION + cut(summary.content.removeprefix(INTRODUCTION), characters // 2)
+    kept = [replace(summary, content=text)] if len(text) <= characters else []
+    lead = with_parts([replace(first, parts=before + kept)], lambda part: part)
+    rest = with_parts([replace(first, parts=first.parts[at + 1 :])], lambda part: part)
+    return lead + fitted(rest + messages[1:], characters - size(lead))
+
+
+def _is_summary(part: object) -> bool:
+    content = part.content if isinstance(part, UserPromptPart) else None
+    return isinstance(content, str) and content.startswith(INTRODUCTION)
 
 
 def _has_results(message: ModelMessage) -> bool:

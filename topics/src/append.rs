@@ -7,6 +7,7 @@ use types::Feature;
 use types::command::{NO_TABLE, RouteTarget, RowEvent};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::outcome::AppendedRange;
+use types::queue::PRIORITIES;
 use types::schema::{PayloadMode, RowOp};
 
 use crate::groups::queue::arrival;
@@ -36,6 +37,8 @@ pub fn append(
         let (before, after) = images(op, payload, event.before.as_deref(), after)?;
         let mut notes = Notes {
             has_no_key: target.key.as_deref() == Some(""),
+            tenant: target.tenant.clone(),
+            priority: target.priority,
             ..Notes::default()
         };
         if Feature::WritersAndTraces.is_in(at.apply_version) {
@@ -77,6 +80,9 @@ fn op_of(event: &RowEvent) -> storage::Result<RowOp> {
 }
 
 fn payload_of(target: &RouteTarget) -> storage::Result<PayloadMode> {
+    if !PRIORITIES.contains(&target.priority) {
+        return Err(unknown("priority", target.priority.cast_signed()));
+    }
     PayloadMode::try_from(target.payload).map_err(|_| unknown("payload mode", target.payload))
 }
 

@@ -84,6 +84,12 @@ pub struct Notes {
     /// The ancestors, if a job has spawned the message.
     #[prost(message, optional, boxed, tag = "5")]
     pub lineage: Option<Box<Lineage>>,
+    /// The tenant, or empty.
+    #[prost(string, tag = "6")]
+    pub tenant: String,
+    /// One of [`types::queue::PRIORITIES`].
+    #[prost(uint32, tag = "7")]
+    pub priority: u32,
 }
 
 impl Notes {

@@ -30,6 +30,7 @@ fn event(op: RowOp, payloads: &[PayloadMode]) -> RowEvent {
         partition: 0,
         payload: *payload as i32,
         key: None,
+        ..RouteTarget::default()
     };
     RowEvent {
         table_id: 9,

@@ -32,6 +32,7 @@ impl World {
                 partition: 0,
                 payload: PayloadMode::Full.into(),
                 key: None,
+                ..RouteTarget::default()
             };
             let event = RowEvent {
                 table_id: 1,

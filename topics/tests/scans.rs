@@ -94,11 +94,17 @@ impl World {
     }
 
     fn append(&mut self) {
+        self.append_for("", 0);
+    }
+
+    fn append_for(&mut self, tenant: &str, priority: u32) {
         let target = RouteTarget {
             topic_id: 1,
             partition: 0,
             payload: PayloadMode::Full.into(),
             key: None,
+            tenant: tenant.to_owned(),
+            priority,
         };
         let event = RowEvent {
             table_id: 1,
@@ -148,14 +154,14 @@ impl World {
             .unwrap();
     }
 
-    fn add_options(&mut self) {
+    fn add_options(&mut self, options: &GroupOptions) {
         let arrange = ArrangeGroup {
             topic_id: 1,
             group: "g".to_owned(),
             partitions: 1,
             starts_at_end: false,
         };
-        let options = GroupOptions::default().encode_to_vec();
+        let options = options.encode_to_vec();
         self.apply(|batch, at| {
             let stored = [&at.version.to_bytes()[..], &options[..]].concat();
             batch.put(keys::queues::options(1, "g"), stored);
@@ -269,7 +275,7 @@ fn acks_of_overlapping_workers_read_no_tombstones() {
 fn reads_beside(waiting: usize, has_options: bool) -> u64 {
     let mut world = World::new();
     if has_options {
-        world.add_options();
+        world.add_options(&GroupOptions::default());
     }
     for _ in 0..waiting {
         world.add_waiting_job();
@@ -293,4 +299,27 @@ fn waiting_jobs_add_no_reads_to_a_claim() {
         let [few, many] = [10, 1_000].map(|waiting| reads_beside(waiting, has_options));
         assert_eq!(few, many, "with options: {has_options}");
     }
+}
+
+#[test]
+fn other_levels_and_tenants_at_their_cap_at_most_double_the_reads_of_a_claim() {
+    let [none, few, many] = [0, 10, 1_000].map(|waiting| {
+        let mut world = World::new();
+        world.add_options(&GroupOptions {
+            max_in_flight_per_tenant: Some(1),
+            ..GroupOptions::default()
+        });
+        world.append_for("busy", 0);
+        world.claim(limits::LEASE_DEFAULT_MS);
+        for number in 0..waiting {
+            world.append_for("busy", 1);
+            world.append_for(&number.to_string(), 5);
+        }
+        world.append_for("calm", 0);
+        world.reads.store(0, Ordering::Relaxed);
+        let grant = world.claim(limits::LEASE_DEFAULT_MS);
+        assert_eq!(grant.ranges[0].start, 2 * waiting + 1);
+        world.reads.load(Ordering::Relaxed)
+    });
+    assert!(few == many && many <= 2 * none, "{none}, {few}, {many}");
 }

@@ -107,7 +107,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 topic_id: 1,
                 partition: 0,
                 payload: PayloadMode::Full.into(),
-                key: None,
+                ..RouteTarget::default()
             }],
             ..RowEvent::default()
         }),

@@ -180,6 +180,7 @@ mod tests {
             partition: 0,
             payload: PayloadMode::Full.into(),
             key: None,
+            ..RouteTarget::default()
         };
         let event = RowEvent {
             table_id: 1,

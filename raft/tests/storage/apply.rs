@@ -256,6 +256,7 @@ fn event(op: RowOp) -> RowEvent {
             partition: 0,
             payload: PayloadMode::Full.into(),
             key: None,
+            ..RouteTarget::default()
         }],
     }
 }

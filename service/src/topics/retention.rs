@@ -210,6 +210,7 @@ mod tests {
             has_queue_keys: false,
             has_user_limits: false,
             has_schedules: false,
+            policies: Vec::new(),
         };
         assert_eq!(bounds(&topic, 5), None);
         topic.retention_seconds = Some(3);

@@ -3,6 +3,7 @@
 use prost::Message;
 use sql_catalog::catalog::decode;
 use sql_catalog::failure::Result;
+use sql_query::definitions::topics::as_table;
 use storage::check::{Fields, versioned, violation};
 use storage::ensure;
 use storage::keys::catalog as keys;
@@ -18,6 +19,7 @@ use types::user_settings::UserSettings;
 use types::user_type::TypeRecord;
 
 use super::state::{State, number, record};
+use super::tables::policies;
 
 pub(super) fn counter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let name = Fields::of(key).name()?;
@@ -77,7 +79,7 @@ pub(super) fn topic(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
     for source in &topic.former_sources {
         state.assigned(keys::COUNTER_TABLE, *source)?;
     }
-    Ok(())
+    policies(state, &as_table(&topic))
 }
 
 pub(super) fn topic_name(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {

@@ -193,7 +193,7 @@ fn foreign_key(state: &State<'_>, table: &Table, key: &ForeignKey) -> Result<()>
 }
 
 /// The tables, columns and users that the policies name exist.
-fn policies(state: &State<'_>, table: &Table) -> Result<()> {
+pub(super) fn policies(state: &State<'_>, table: &Table) -> Result<()> {
     for policy in &table.policies {
         let what = format!("policy {} of {}", policy.name, table.qualified_name());
         for id in policy.sources() {
@@ -201,7 +201,12 @@ fn policies(state: &State<'_>, table: &Table) -> Result<()> {
             ensure!(exists, "{what} reads table {id}, which does not exist");
         }
         for (id, text) in policy.texts(table.id) {
-            let problem = named(state.table(id)?, text).err();
+            let of = if id == table.id {
+                table
+            } else {
+                state.table(id)?
+            };
+            let problem = named(of, text).err();
             if let Some(error) = problem {
                 return Err(violation(format!("{what}: {}", error.message)).into());
             }

@@ -80,6 +80,10 @@ pub(super) struct PreparedRoute {
     pub key: Vec<CompiledExpr>,
     /// DELIVER AT, unless it depends on the time. Each statement compiles it then.
     pub deliver_at: Option<CompiledExpr>,
+    /// TENANT.
+    pub tenant: Option<CompiledExpr>,
+    /// PRIORITY.
+    pub priority: Option<CompiledExpr>,
 }
 
 /// A constraint that is ready to check rows.

@@ -115,9 +115,11 @@ impl Objects<'_> {
                 let clauses = [
                     route.filter.as_ref().map(|text| format!(" WHERE {text}")),
                     key.map(|texts| format!(" KEY ({texts})")),
-                    (route.deliver_at.as_ref()).map(|text| format!(" DELIVER AT ({text})")),
                 ];
-                let filter: String = clauses.into_iter().flatten().collect();
+                let further = route
+                    .further_texts()
+                    .map(|(of, text)| format!(" {of} ({text})"));
+                let filter: String = clauses.into_iter().flatten().chain(further).collect();
                 sources.push(Addition {
                     what: format!(
                         "source {} ON {op} of topic {}",

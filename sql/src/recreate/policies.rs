@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use sql_catalog::failure::Result;
 use sql_query::definitions::names::identifier;
 use sql_query::definitions::policies::Naming;
+use sql_query::definitions::topics::{as_table, command_of, kind_of};
+use types::command::NO_TABLE;
 use types::grant::Grantee;
 use types::schema::{Policy, Predicate};
 
@@ -48,16 +51,18 @@ impl Objects<'_> {
             }
         }
         // These can also depend on each other, so they are created together.
-        if !last.is_empty() {
-            let (what, statements): (Vec<String>, Vec<String>) = last
-                .into_iter()
-                .map(|new| (new.what, new.statement))
-                .unzip();
-            policies.push(NewPolicy {
-                what: what.join(", "),
-                statement: format!("BEGIN; {}; COMMIT", statements.join("; ")),
-                needs: 0..policies.len(),
-            });
+        policies.extend(together(last, 0..policies.len()));
+        let of_tables = 0..policies.len();
+        for topic in &self.topics {
+            let own = NewTable {
+                original: Arc::new(as_table(&topic.original)),
+                name: topic.name.clone(),
+            };
+            let all = own.original.policies.iter();
+            let waits = all.clone().any(|of| self.needs_hidden_rows(&own, of));
+            let all = all.map(|policy| self.policy(&own, policy, 0..0));
+            let needs = if waits { of_tables.clone() } else { 0..0 };
+            policies.extend(together(all.collect::<Result<_>>()?, needs));
         }
         Ok(policies)
     }
@@ -74,8 +79,9 @@ impl Objects<'_> {
     }
 
     fn policy(&self, own: &NewTable, policy: &Policy, needs: Range<usize>) -> Result<NewPolicy> {
-        let mut tables = BTreeMap::new();
-        for id in policy.sources().into_iter().chain([own.original.id]) {
+        let named = (Arc::clone(&own.original), own.name.clone());
+        let mut tables = BTreeMap::from([(own.original.id, named)]);
+        for id in policy.sources() {
             if let Some(found) = self.catalog.table_by_id(self.read, id)? {
                 let name = self.new_name(&found.record);
                 tables.insert(id, (found.record, name));
@@ -95,10 +101,15 @@ impl Objects<'_> {
             false => "PERMISSIVE",
         };
         let mut statement = format!(
-            "CREATE POLICY {} ON {} AS {kind} FOR {} TO {}",
+            "CREATE POLICY {} ON {}{} AS {kind} FOR {} TO {}",
             identifier(&policy.name),
+            if own.original.id == NO_TABLE {
+                "TOPIC "
+            } else {
+                ""
+            },
             own.name,
-            policy.command.map_or("ALL", |of| of.as_str()),
+            command_of(&own.original, policy),
             Vec::from_iter(grantees).join(", ")
         );
         for (clause, condition) in [("USING", &policy.using), ("WITH CHECK", &policy.check)] {
@@ -109,11 +120,22 @@ impl Objects<'_> {
         }
         let (name, table) = (&policy.name, own.original.qualified_name());
         Ok(NewPolicy {
-            what: format!("policy {name} on table {table}"),
+            what: format!("policy {name} on {} {table}", kind_of(&own.original)),
             statement,
             needs,
         })
     }
+}
+
+/// Returns the transaction that creates these policies, if there are any.
+fn together(all: Vec<NewPolicy>, needs: Range<usize>) -> Option<NewPolicy> {
+    let all = all.into_iter().map(|new| (new.what, new.statement));
+    let (what, statements): (Vec<String>, Vec<String>) = all.unzip();
+    (!what.is_empty()).then(|| NewPolicy {
+        what: what.join(", "),
+        statement: format!("BEGIN; {}; COMMIT", statements.join("; ")),
+        needs,
+    })
 }
 
 /// Returns true if a condition has NOT before a subquery.

@@ -580,6 +580,10 @@ pub struct AddSource {
     pub key: Vec<ast::Expr>,
     /// DELIVER AT: the time at which the message is appended.
     pub deliver_at: Option<ast::Expr>,
+    /// TENANT: the tenant of the message.
+    pub tenant: Option<ast::Expr>,
+    /// PRIORITY: the priority of the message.
+    pub priority: Option<ast::Expr>,
     /// WITH (backfill = true): the existing rows produce messages too.
     pub backfills: bool,
     /// IF NOT EXISTS.

@@ -245,6 +245,7 @@ impl Driver {
                 partition: p.parse().unwrap(),
                 payload: PayloadMode::Full.into(),
                 key: None,
+                ..RouteTarget::default()
             })
             .collect();
         let row = vec![b'.'; words.get("bytes", 8)];

@@ -550,6 +550,12 @@ pub struct RouteTarget {
     /// means that the message has no key.
     #[prost(string, optional, tag = "4")]
     pub key: Option<String>,
+    /// The tenant, or empty.
+    #[prost(string, tag = "5")]
+    pub tenant: String,
+    /// One of [`crate::queue::PRIORITIES`].
+    #[prost(uint32, tag = "6")]
+    pub priority: u32,
 }
 
 /// Appends messages without changing rows: published ones, scheduled ones that are due, and those

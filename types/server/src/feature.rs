@@ -222,4 +222,8 @@ features! {
     CompleteSearches = 14,
     /// The refusal of a `Spawn` in a full family has a reason of its own.
     FullFamilies = 14,
+    /// The tenants and priorities of messages, and the group options for tenants.
+    Tenants = 14,
+    /// The policies of topics.
+    TopicPolicies = 14,
 }

@@ -67,7 +67,15 @@ pub struct GroupOptions {
     /// The secret that signs these calls.
     #[prost(string, optional, tag = "18")]
     pub wake_secret: Option<String>,
+    /// Same as `max_in_flight_per_user`, for a tenant. A group has at most one of them.
+    #[prost(uint64, optional, tag = "19")]
+    pub max_in_flight_per_tenant: Option<u64>,
 }
+
+/// The stored form of the default priority. The others are stored as they are.
+pub const DEFAULT_PRIORITY: u32 = 0;
+/// The stored priorities in the order of their delivery, which SQL calls 1 to 5.
+pub const PRIORITIES: [u32; 5] = [1, 2, DEFAULT_PRIORITY, 4, 5];
 
 /// A topic for dead letters.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -90,6 +98,8 @@ pub enum FairBy {
     User = 1,
     /// Those of different users or keys.
     Key = 2,
+    /// Those of different tenants.
+    Tenant = 3,
 }
 
 impl FairBy {
@@ -99,11 +109,17 @@ impl FairBy {
             FairBy::Nothing => None,
             FairBy::User => Some("user"),
             FairBy::Key => Some("key"),
+            FairBy::Tenant => Some("tenant"),
         }
     }
 }
 
 impl GroupOptions {
+    /// Returns the cap on the leased messages of one user or one tenant.
+    pub fn cap(&self) -> Option<u64> {
+        (self.max_in_flight_per_user).or(self.max_in_flight_per_tenant)
+    }
+
     /// Returns the number of deliveries after which a message is given up, if there is a limit.
     pub fn deliveries_max(&self) -> Option<u32> {
         let default = self.dead_letter.map(|_| DELIVERIES_DEFAULT);
@@ -230,10 +246,11 @@ mod tests {
             rate_millionths: Some(16),
             wake_url: Some("u".to_owned()),
             wake_secret: Some("s".to_owned()),
+            max_in_flight_per_tenant: Some(19),
         };
         let frozen = b"\x0a\x01t\x10\x02\x1a\x04\x08\x03\x10\x01\x20\x04\x28\x05\x30\x06\x38\x01\
                        \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01\x68\x00\x70\x0e\
-                       \x78\x0f\x80\x01\x10\x8a\x01\x01u\x92\x01\x01s";
+                       \x78\x0f\x80\x01\x10\x8a\x01\x01u\x92\x01\x01s\x98\x01\x13";
         assert_eq!(options.encode_to_vec(), frozen);
     }
 }

@@ -445,6 +445,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if (self.routes.iter()).any(|route| route.tenant.is_some() || route.priority.is_some()) {
+            return Feature::Tenants.version();
+        }
         if self.indexes.iter().any(|index| index.is_filled) {
             return Feature::SearchIndexes.version();
         }
@@ -615,6 +618,10 @@ pub struct Topic {
     /// True if the topic has ever had a schedule. Only then can it have the keys of schedules.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_schedules: bool,
+    /// The policies for its jobs, in the order of their names. Their commands are SELECT for SHOW
+    /// JOBS, UPDATE for SIGNAL, and DELETE for CANCEL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<Policy>,
     /// Time of creation.
     pub created_at: WallTimeUs,
     /// Time of the last change.

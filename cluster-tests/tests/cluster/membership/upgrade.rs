@@ -174,6 +174,47 @@ async fn new_time_zones_apply_once_all_members_have_them() {
 }
 
 #[tokio::test]
+async fn a_group_of_the_older_build_has_tenants_and_priorities_after_the_upgrade() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.bootstrap().await;
+    let root = cluster.root().await;
+    root.ok(&SCHEMA.replace("{ns}", "public")).await;
+    root.ok("INSERT INTO public.asked VALUES (1, '7')").await;
+    let new = [
+        "PUBLISH INTO public.work (payload, tenant, priority) VALUES ('1', 'a', 4), ('1', 'a', 2)",
+        "ALTER TOPIC public.work ADD SOURCE public.asked ON DELETE PRIORITY (1)",
+        "CREATE POLICY closed ON TOPIC public.work USING (false)",
+        "CREATE CONSUMER GROUP 'capped' ON public.work WITH (max_in_flight_per_tenant = 1)",
+    ];
+    for node in 0..3 {
+        let first = cluster.ids().await[0];
+        for sql in new.iter().filter(|_| node > 0) {
+            cluster.client().transfer_leader(first).await.unwrap();
+            let reply = root.sql_on(&cluster.urls()[0], sql, &[]).await;
+            let said = reply.body.to_string();
+            assert!(said.contains("UPGRADE_PENDING"), "{sql}: {said}");
+        }
+        assert!(cluster.nodes_mut()[node].terminate().await.success());
+        cluster.nodes_mut()[node].set_server(None);
+        cluster.restart(&[node]).await;
+    }
+    for sql in new {
+        let succeeds = async || (root.sql(sql).await.status == 200).then_some(());
+        wait::until(sql, Duration::from_secs(60), succeeds).await;
+    }
+    for (group, expected) in [("g", "201"), ("capped", "20")] {
+        let mut order = String::new();
+        let consume = format!("CONSUME FROM public.work GROUP '{group}' LIMIT 1");
+        while let Some(row) = root.rows(&consume).await.pop() {
+            order += row["offset"].to_string().trim_matches('"');
+        }
+        assert_eq!(order, expected);
+    }
+    sound::assert_sound(&cluster).await;
+}
+
+#[tokio::test]
 async fn a_job_of_the_older_build_has_children_and_a_cap_after_the_upgrade() {
     let mut cluster = Cluster::describe(3, &[]);
     cluster.set_server(binary::of_full_tier(F516A101));

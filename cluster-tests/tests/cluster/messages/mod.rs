@@ -13,6 +13,7 @@ mod seed;
 mod shares;
 mod signals;
 pub mod steps;
+mod teams;
 mod topic_streams;
 mod topics;
 mod traces;

@@ -333,6 +333,7 @@ impl Row {
             partition: self.number.unsigned_abs() % PARTITIONS,
             payload: modes[((topic + self.table) % 3) as usize].into(),
             key: None,
+            ..RouteTarget::default()
         };
         let event = RowEvent {
             table_id: self.table,

@@ -53,6 +53,7 @@ const DEFINITIONS: &str = "
     CREATE TOPIC events;
     CREATE TOPIC dead;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
+    CREATE POLICY staff ON TOPIC events FOR SIGNAL USING (key IN (SELECT name FROM parent));
     ALTER TOPIC events ADD SOURCE child ON INSERT DELIVER AT (due);
     ALTER TOPIC dead ADD SOURCE notes ON INSERT;
     CREATE SCHEDULE nightly ON events CRON '0 3 * * *' TIME ZONE 'Europe/Berlin' PAYLOAD '{}';
@@ -263,6 +264,7 @@ impl Database {
             sender: "root".to_owned(),
             needs_user_signals: true,
             signal,
+            reaches_ownerless: None,
         };
         let commands = [
             CommandKind::StoreStep(StoreStep {
@@ -295,7 +297,9 @@ impl Database {
         ));
         let child = job(self.claim("doomed", 1));
         self.run(&format!(
-            "NACK {child} WITH (reject = true); PUBLISH INTO events VALUES ('next', '1')"
+            "NACK {child} WITH (reject = true);
+             PUBLISH INTO events (key, payload, tenant, priority)
+                VALUES ('next', '1', NULL, 3), ('last', '1', 'acme', 5)"
         ));
         // Only a group with an unfinished message has records that depend on its options.
         self.claim("doomed", 1);

@@ -224,8 +224,9 @@ impl Ledger {
             let options = groups::options(&*commit.before, id.0, &id.1)
                 .unwrap()
                 .unwrap();
-            if (&message.key, &message.user)
-                != (&notify.key, &notify.user.clone().unwrap_or_default())
+            let is_admitted = message.user.is_empty() && notify.reaches_ownerless == Some(true);
+            if message.key != notify.key
+                || !(is_admitted || message.user == notify.user.clone().unwrap_or_default())
                 || !options.ordered_by_key
                 || (notify.needs_user_signals && !options.user_signals)
                 || storage::purges::is_unfinished(&*commit.before, &notify.sender).unwrap()

@@ -3,5 +3,6 @@
 pub mod names;
 pub mod policies;
 pub mod texts;
+pub mod topics;
 pub mod triggers;
 pub mod views;

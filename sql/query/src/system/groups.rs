@@ -200,6 +200,9 @@ fn shown(read: &dyn Read, catalog: &Catalog, options: &GroupOptions) -> storage:
     if let Some(max) = options.max_in_flight_per_user {
         shown["max_in_flight_per_user"] = max.into();
     }
+    if let Some(max) = options.max_in_flight_per_tenant {
+        shown["max_in_flight_per_tenant"] = max.into();
+    }
     if let Some(rate) = options.rate_millionths {
         shown["max_per_second"] = (rate as f64 / 1e6).into();
     }

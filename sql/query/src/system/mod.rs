@@ -20,6 +20,7 @@ mod schemas;
 pub mod sequence_row;
 mod statements;
 mod topic_limits;
+mod topic_policies;
 mod users;
 mod wake_ups;
 
@@ -56,6 +57,7 @@ use rows::{Builder, Columns, access_level, column_default, optional_number, opti
 use schedules::{SCHEDULES, Schedules};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 use topic_limits::{TOPIC_LIMITS, topic_limits};
+use topic_policies::{TOPIC_POLICIES, topic_policies};
 use users::{USER_SETTINGS, USERS};
 pub use wake_ups::WakeUpStatus;
 
@@ -239,7 +241,7 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 28] = [
+const SYSTEM_TABLES: [(&str, Columns); 29] = [
     ("activity", ACTIVITY),
     ("allowed_statements", statements::ALLOWED),
     ("audit_log", AUDIT_LOG),
@@ -262,6 +264,7 @@ const SYSTEM_TABLES: [(&str, Columns); 28] = [
     ("tables", TABLES),
     ("topic_limits", TOPIC_LIMITS),
     ("topic_offsets", TOPIC_OFFSETS),
+    ("topic_policies", TOPIC_POLICIES),
     ("topics", TOPICS),
     ("unlisted_statements", statements::UNLISTED),
     ("user_settings", USER_SETTINGS),
@@ -282,6 +285,7 @@ fn least_role(name: &str) -> Role {
         | "jobs"
         | "row_owners"
         | "topic_limits"
+        | "topic_policies"
         | "user_settings"
         | "wake_ups"
         | "allowed_statements"
@@ -346,6 +350,7 @@ pub fn table(
         "users" => return Ok(Some(users::accounts(snapshot, catalog, session))),
         "topics" => topics(read, catalog, session),
         "topic_limits" => topic_limits(read, catalog),
+        "topic_policies" => topic_policies(read, catalog),
         "topic_offsets" => topic_offsets(read, catalog, facts, session),
         "consumer_groups" => {
             let groups = ConsumerGroups::new(snapshot, catalog, facts, session);
@@ -493,8 +498,8 @@ fn topics(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage:
                 if !route.key.is_empty() {
                     shown["key_expr"] = route.key.join(", ").into();
                 }
-                if let Some(text) = &route.deliver_at {
-                    shown["deliver_at_expr"] = text.as_str().into();
+                for (clause, text) in route.further_texts() {
+                    shown[clause.to_lowercase().replace(' ', "_") + "_expr"] = text.into();
                 }
                 shown
             })

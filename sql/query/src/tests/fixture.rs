@@ -443,6 +443,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
         has_queue_keys: false,
         has_user_limits: false,
         has_schedules: false,
+        policies: Vec::new(),
     };
     database.put(keys::topic(7), serde_json::to_vec(&topic).expect("JSON"));
     let mut routed = table.clone();
@@ -457,6 +458,8 @@ pub fn with_catalog(database: &Database, table: &Table) {
         deliver_at: None,
         backfilled_by: None,
         awaits_check: false,
+        tenant: None,
+        priority: None,
     });
     database.define(&routed);
 }

@@ -156,6 +156,8 @@ fn the_catalog_hides_tables_that_the_session_may_not_read() {
         deliver_at: None,
         backfilled_by: None,
         awaits_check: false,
+        tenant: None,
+        priority: None,
     });
     database.define(&secret);
     for sql in [

@@ -137,6 +137,7 @@ impl RowWriter<'_> {
             return Ok(false);
         }
         self.route_key(at, values)?;
+        self.route_tenant(at, values)?;
         self.due_at(at, values).map(|_| true)
     }
 }

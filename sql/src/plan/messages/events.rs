@@ -17,6 +17,7 @@ use types::cell::to_text;
 use types::command::{RouteTarget, RowEvent};
 use types::ids::WallTimeUs;
 use types::partition::partition_of;
+use types::queue::{DEFAULT_PRIORITY, PRIORITIES};
 use types::schema::{PayloadMode, RowOp};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, row};
@@ -121,6 +122,26 @@ impl RowWriter<'_> {
         Ok(Some(key))
     }
 
+    /// Returns the tenant of a row's message, or an empty text.
+    ///
+    /// # Errors
+    /// Those of the expression, and of [`tenant_of`].
+    pub fn route_tenant(&self, at: usize, values: &[Value]) -> types::Result<String> {
+        let Some(expr) = &self.prepared.routes[at].tenant else {
+            return Ok(String::new());
+        };
+        let _utc = TimeZone::UTC.enter();
+        tenant_of(&expr.eval_row(values)?)
+    }
+
+    fn route_priority(&self, at: usize, values: &[Value]) -> u32 {
+        let Some(expr) = &self.prepared.routes[at].priority else {
+            return DEFAULT_PRIORITY;
+        };
+        let _utc = TimeZone::UTC.enter();
+        expr.eval_row(values).map_or(DEFAULT_PRIORITY, priority_of)
+    }
+
     /// Returns the event with the messages of the routes at these positions, whatever their WHERE
     /// and their DELIVER AT say. It has no writer.
     pub fn event_of(
@@ -144,6 +165,8 @@ impl RowWriter<'_> {
                 partition: partition_of(user, &partitioned_by, route.partitions),
                 payload: route.payload.into(),
                 key: own_key,
+                tenant: self.route_tenant(*at, values)?,
+                priority: self.route_priority(*at, values),
             });
         }
         let diff = i32::from(PayloadMode::Diff);
@@ -177,6 +200,8 @@ impl RowWriter<'_> {
             partition,
             payload: route.payload.into(),
             key: Some(String::new()),
+            tenant: self.route_tenant(at, &row.values).unwrap_or_default(),
+            priority: self.route_priority(at, &row.values),
         });
         Ok(event)
     }
@@ -237,13 +262,38 @@ impl RowWriter<'_> {
     }
 }
 
+/// Returns the text of a tenant, which is empty for NULL.
+///
+/// # Errors
+/// `VALUE_TOO_LARGE` if it is longer than [`KEY_MAX_BYTES`].
+pub(super) fn tenant_of(value: &Value) -> types::Result<String> {
+    let text = Some(value).filter(|of| !of.is_null()).map(to_text);
+    let text = text.unwrap_or_default();
+    check_length("tenant", &text).map(|()| text)
+}
+
+/// Returns the stored form of the nearest priority. A value that is no number gets the default.
+pub(super) fn priority_of(value: Value) -> u32 {
+    let Ok(Value::Double(number)) = cast(value, DataType::Double) else {
+        return DEFAULT_PRIORITY;
+    };
+    let mut levels = [1.5, 2.5, 3.5, 4.5, f64::INFINITY]
+        .into_iter()
+        .zip(PRIORITIES);
+    let found = levels.find(|(end, _)| number.min(5.0) < *end && !number.is_nan());
+    found.map_or(DEFAULT_PRIORITY, |(_, priority)| priority)
+}
+
 /// Returns `VALUE_TOO_LARGE` if a message key is longer than [`KEY_MAX_BYTES`].
 pub(super) fn check_message_key(key: &str) -> types::Result<()> {
-    if key.len() <= KEY_MAX_BYTES {
+    check_length("message key", key)
+}
+
+fn check_length(what: &str, text: &str) -> types::Result<()> {
+    if text.len() <= KEY_MAX_BYTES {
         return Ok(());
     }
-    let bytes = key.len();
-    let message =
-        format!("message key of {bytes} bytes exceeds the limit of {KEY_MAX_BYTES} bytes");
+    let bytes = text.len();
+    let message = format!("{what} of {bytes} bytes exceeds the limit of {KEY_MAX_BYTES} bytes");
     Err(Error::new(ErrorCode::ValueTooLarge, message))
 }

@@ -7,6 +7,7 @@ pub(super) mod dropped_sources;
 pub(super) mod due_messages;
 mod events;
 pub(super) mod groups;
+mod job_policies;
 mod json_values;
 pub(super) mod limits;
 pub(super) mod publish;

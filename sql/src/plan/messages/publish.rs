@@ -11,9 +11,9 @@ use types::limits::ROW_MAX_BYTES;
 use types::partition::partition_of;
 use types::schema::{PayloadMode, Role, RowOp, Topic};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
-use super::events::check_message_key;
+use super::events::{check_message_key, priority_of, tenant_of};
 use super::topics::still_exists;
 use crate::plan::accounts::purging;
 use crate::plan::context::{Context, invalid};
@@ -32,7 +32,8 @@ pub(in crate::plan) async fn plan_as(
     params::check_count(insert::highest_in(&publish.source)?, context.params)?;
     let rows = rows(context, &publish.source).await?;
     insert::check_count(rows.len())?;
-    let width = 1 + usize::from(publish.key_at.is_some());
+    let optional = [publish.key_at, publish.tenant_at, publish.priority_at];
+    let width = 1 + optional.iter().flatten().count();
     let (mut messages, mut bytes) = (Vec::with_capacity(rows.len()), 0);
     for row in rows {
         work::step(work::WRITE_STEPS)?;
@@ -45,8 +46,12 @@ pub(in crate::plan) async fn plan_as(
         let payload = payload(&row[publish.payload_at])?;
         bytes += payload.len();
         within_plan(bytes)?;
+        let mut event = event(context, &topic.record, user, key.unwrap_or_default())?;
+        let given = |at: Option<usize>| at.map_or(&Value::Null, |at| &row[at]);
+        event.targets[0].tenant = tenant_of(given(publish.tenant_at))?;
+        event.targets[0].priority = priority_of(given(publish.priority_at).clone());
         messages.push(Published {
-            event: event(context, &topic.record, user, key.unwrap_or_default())?,
+            event,
             body: payload.into(),
         });
     }
@@ -60,6 +65,9 @@ pub(in crate::plan) async fn plan_as(
     }
     let mut draft = Draft::default();
     draft.expect(still_exists(&topic));
+    if publish.tenant_at.or(publish.priority_at).is_some() {
+        draft.require(Feature::Tenants);
+    }
     draft.command(CommandKind::Publish(command::Publish { messages }));
     Ok(draft.into_plan(answer)?)
 }
@@ -147,6 +155,7 @@ pub(super) fn event(
             partition,
             payload: PayloadMode::Full.into(),
             key: Some(key),
+            ..RouteTarget::default()
         }],
     })
 }

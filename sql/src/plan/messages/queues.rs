@@ -16,7 +16,7 @@ use sql_syntax::statement::{DefineGroup, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
 use types::command::{ArrangeGroup, CommandKind, TendGroup};
 use types::ids::WallTimeUs;
-use types::queue::{DeadLetterTopic, GroupOptions};
+use types::queue::{DeadLetterTopic, FairBy, GroupOptions};
 use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 use types::{Feature, SqlState};
@@ -73,8 +73,8 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     mark(&mut draft, &topic);
     draft.put(keys::options(id, &group), options.encode_to_vec());
     let layout = |of: &GroupOptions| {
-        let has_cap = of.max_in_flight_per_user.is_some();
-        (of.ordered_by_key, of.fair_by, has_cap)
+        let caps = [of.max_in_flight_per_user, of.max_in_flight_per_tenant];
+        (of.ordered_by_key, of.fair_by, caps.map(|cap| cap.is_some()))
     };
     match before.as_deref().map(layout) == Some(layout(&options)) {
         true => draft.require(Feature::Queues),
@@ -86,13 +86,7 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
         })),
     }
     require_features(&mut draft, &options);
-    let limits = |of: &GroupOptions| {
-        (
-            of.history_seconds,
-            of.history_max_bytes,
-            of.max_in_flight_per_user,
-        )
-    };
+    let limits = |of: &GroupOptions| (of.history_seconds, of.history_max_bytes, of.cap());
     if before.is_some_and(|before| limits(&before) != limits(&options)) {
         // This applies the new limits now. An idle group may have no other command for a long time.
         draft.command(CommandKind::TendGroup(TendGroup {
@@ -116,6 +110,9 @@ fn require_features(draft: &mut Draft, options: &GroupOptions) {
     if options.max_in_flight_per_user.is_some() || options.rate_millionths.is_some() {
         draft.require(Feature::Shares);
     }
+    if options.max_in_flight_per_tenant.is_some() || options.fair_by() == FairBy::Tenant {
+        draft.require(Feature::Tenants);
+    }
     if options.wake_secret.is_some() {
         draft.require(Feature::WakeUps);
     }
@@ -132,11 +129,20 @@ fn change(context: &Context<'_>, options: &mut GroupOptions, changes: &GroupChan
             &mut options.max_in_flight_per_user,
             changes.max_in_flight_per_user,
         ),
+        (
+            &mut options.max_in_flight_per_tenant,
+            changes.max_in_flight_per_tenant,
+        ),
         (&mut options.history_seconds, changes.history_seconds),
         (&mut options.history_max_bytes, changes.history_max_bytes),
     ];
     for (option, setting) in numbers {
         *option = setting.unwrap_or(*option);
+    }
+    if options.max_in_flight_per_user.is_some() && options.max_in_flight_per_tenant.is_some() {
+        let message = "a group can have max_in_flight_per_user or max_in_flight_per_tenant, but \
+                       not both; set the other one to NULL";
+        return Err(invalid(message).into());
     }
     if let Some(rate) = changes.rate_millionths {
         options.max_per_second = rate.map(|rate| rate.div_ceil(1_000_000));

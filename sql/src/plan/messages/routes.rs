@@ -62,6 +62,8 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
     let filter = add.filter.as_ref().map(|expr| text("WHERE", expr));
     let key = add.key.iter().map(|expr| text("KEY", expr));
     let deliver_at = add.deliver_at.as_ref().map(|expr| text("DELIVER AT", expr));
+    let tenant = add.tenant.as_ref().map(|expr| text("TENANT", expr));
+    let priority = add.priority.as_ref().map(|expr| text("PRIORITY", expr));
     let route = Route {
         topic_id: topic.id,
         partitions: topic.partitions,
@@ -70,12 +72,17 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
         payload: add.payload,
         key: key.collect::<Result<_>>()?,
         deliver_at: deliver_at.transpose()?,
+        tenant: tenant.transpose()?,
+        priority: priority.transpose()?,
         backfilled_by: None,
         awaits_check: false,
     };
     let mut draft = Draft::default();
     if !route.key.is_empty() || route.deliver_at.is_some() || add.backfills {
         draft.require(Feature::Queues);
+    }
+    if route.tenant.is_some() || route.priority.is_some() {
+        draft.require(Feature::Tenants);
     }
     topic.has_queue_keys |= route.deliver_at.is_some();
     table.routes.push(route);

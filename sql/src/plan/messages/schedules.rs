@@ -263,6 +263,7 @@ impl RowWriter<'_> {
             return Ok(None);
         }
         self.route_key(at, values)?;
+        self.route_tenant(at, values)?;
         let (time, now) = (self.due_at(at, values)?, self.context.session.now);
         // The expression may fail for the old row, which the UPDATE must be able to correct.
         Ok(Some(match self.due_at(at, before) == Ok(time) {
@@ -313,8 +314,9 @@ impl RowWriter<'_> {
         at: usize,
         values: &[Value],
     ) -> types::Result<Option<(WallTimeUs, RowOp)>> {
-        // Report an invalid key to the writer of the row. Later, nobody could correct it.
+        // Report an invalid key or tenant to the writer of the row. Later, nobody could correct it.
         self.route_key(at, values)?;
+        self.route_tenant(at, values)?;
         let op = self.prepared.table.routes[at].op;
         Ok(self.later(at, values)?.map(|due_at| (due_at, op)))
     }

@@ -17,6 +17,7 @@ use types::value::Value;
 
 use super::steps::notification;
 use crate::plan::context::{Context, Planner};
+use crate::plan::draft::Draft;
 
 /// A checked SHOW JOBS statement.
 pub struct ShownJobs<'a> {
@@ -43,7 +44,7 @@ impl<'a> ShownJobs<'a> {
     ) -> Result<Self> {
         let mut context = Context::new(planner, read, *session);
         context.params = params;
-        let (_, mut cancel) = notification(&context, show, "SHOW JOBS")?;
+        let mut cancel = notification(&context, &mut Draft::default(), show, "SHOW JOBS")?;
         // The history finds failures by their user, so the list is always that of one, or of none.
         cancel.user.get_or_insert_default();
         Ok(ShownJobs {

@@ -15,6 +15,7 @@ use sql_syntax::statement::{self, Given, ShowCancelled};
 use storage::Snapshot;
 use types::cell::to_text;
 use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
+use types::grant::Privilege;
 use types::ids::{LogIndex, TopicId};
 use types::limits::{
     SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS,
@@ -24,6 +25,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::events::check_message_key;
 use super::groups::{consumer_draft, name};
+use super::job_policies::verdict;
 use super::json_values::json_text;
 use super::topics::still_exists;
 use crate::plan::accounts::purging;
@@ -167,19 +169,20 @@ fn names_of_children(json: &str) -> types::Result<Vec<String>> {
 
 /// Plans SIGNAL or CANCEL. In EXECUTE AS USER, it has the rights of the target user.
 pub(in crate::plan) fn notify(context: &Context<'_>, notify: &statement::Notify) -> Result<Plan> {
-    let (topic, command) = notification(context, notify, notify.kind())?;
     let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let command = notification(context, &mut draft, notify, notify.kind())?;
     draft.command(CommandKind::Notify(command));
     Ok(draft.into_plan(Answer::done(""))?)
 }
 
-/// Checks and evaluates the clauses of SIGNAL, CANCEL or SHOW JOBS.
+/// Checks and evaluates the clauses of SIGNAL, CANCEL or SHOW JOBS. The draft gets what the
+/// caller's rights depend on.
 pub(super) fn notification(
     context: &Context<'_>,
+    draft: &mut Draft,
     notify: &statement::Notify,
     kind: &str,
-) -> Result<(Found<Topic>, Notify)> {
+) -> Result<Notify> {
     let sender = context.session.effective_user;
     let needs_user_signals = role_of_sender(context)? == Role::User;
     let topic = notified_topic(context, notify, kind, needs_user_signals)?;
@@ -199,7 +202,7 @@ pub(super) fn notification(
     }
     check_message_key(&key)?;
     let signal = notify.signal.as_ref().map(|of| signal(context, of));
-    let command = Notify {
+    let mut command = Notify {
         topic_id: topic.record.id,
         partitions: topic.record.partitions,
         key,
@@ -207,8 +210,20 @@ pub(super) fn notification(
         sender: sender.to_owned(),
         needs_user_signals,
         signal: signal.transpose()?,
+        reaches_ownerless: None,
     };
-    Ok((topic, command))
+    if !needs_user_signals {
+        draft.expect(still_exists(&topic));
+        return Ok(command);
+    }
+    let privilege = match kind {
+        "SIGNAL" => Privilege::Update,
+        "CANCEL" => Privilege::Delete,
+        _ => Privilege::Select,
+    };
+    draft.expect(topic.unchanged());
+    command.reaches_ownerless = verdict(context, draft, &topic.record, (privilege, &command))?;
+    Ok(command)
 }
 
 fn signal(context: &Context<'_>, signal: &statement::Signal) -> types::Result<Signal> {

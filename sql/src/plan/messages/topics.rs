@@ -43,6 +43,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTopic) -> Re
         has_queue_keys: false,
         has_user_limits: false,
         has_schedules: false,
+        policies: Vec::new(),
         created_at: context.session.now,
         updated_at: context.session.now,
     };

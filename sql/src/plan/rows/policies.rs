@@ -117,19 +117,7 @@ impl WriteRules {
             if let Some(after) = change.after() {
                 self.require(new, after, Clause::Check, &mut grounds)?;
             }
-            for ground in grounds.drain(..) {
-                match ground {
-                    Ground::Row(table, key, version) if seen.insert(key) => {
-                        draft.expect(table.unchanged());
-                        draft.expect(unchanged(key, version));
-                    }
-                    Ground::Absence(table) if seen.insert(table.key.as_slice()) => {
-                        let rows = table_unchanged(context.snapshot(), table.record.storage_id())?;
-                        draft.expect(table.unchanged().into_iter().chain([rows]));
-                    }
-                    Ground::Row(..) | Ground::Absence(_) => {}
-                }
-            }
+            expect_grounds(context, draft, &mut grounds, &mut seen)?;
         }
         Ok(())
     }
@@ -171,4 +159,28 @@ impl WriteRules {
         );
         Error::new(ErrorCode::PermissionDenied, message).of_table(table)
     }
+}
+
+/// Takes the reasons for which a policy has admitted a row, and makes the plan expect those whose
+/// keys are not in `seen` yet.
+pub(in crate::plan) fn expect_grounds<'r>(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    grounds: &mut Vec<Ground<'r>>,
+    seen: &mut BTreeSet<&'r [u8]>,
+) -> Result<()> {
+    for ground in grounds.drain(..) {
+        match ground {
+            Ground::Row(table, key, version) if seen.insert(key) => {
+                draft.expect(table.unchanged());
+                draft.expect(unchanged(key, version));
+            }
+            Ground::Absence(table) if seen.insert(table.key.as_slice()) => {
+                let rows = table_unchanged(context.snapshot(), table.record.storage_id())?;
+                draft.expect(table.unchanged().into_iter().chain([rows]));
+            }
+            Ground::Row(..) | Ground::Absence(_) => {}
+        }
+    }
+    Ok(())
 }

@@ -218,7 +218,7 @@ impl Edits {
 
     /// Returns the topic with the changes so far. Returns `None` if it is dropped or does not
     /// exist.
-    fn topic(&mut self, context: &Context<'_>, id: TopicId) -> Result<Option<&mut Topic>> {
+    pub fn topic(&mut self, context: &Context<'_>, id: TopicId) -> Result<Option<&mut Topic>> {
         if !self.topics.contains_key(&id)
             && let Some(found) = context.catalog().topic_by_id(context.snapshot(), id)?
         {

@@ -255,13 +255,25 @@ pub(in crate::plan) fn compile_route_text(
              or a column with a default"
                 .to_owned()
         }
-        "WHERE" | "KEY" if compiled.depends_on_session() => {
+        "PRIORITY" if !is_priority(compiled.data_type()) => format!(
+            "must be a number, not {}",
+            compiled.data_type().name().postgres
+        ),
+        "WHERE" | "KEY" | "TENANT" | "PRIORITY" if compiled.depends_on_session() => {
             "cannot depend on the time, the user or a random value".to_owned()
         }
         _ => return Ok(compiled),
     };
     let message = format!("the {clause} of a topic's source {problem}");
     Err(Error::new(ErrorCode::InvalidSql, message))
+}
+
+fn is_priority(data_type: DataType) -> bool {
+    data_type.is_whole()
+        || matches!(
+            data_type,
+            DataType::Float | DataType::Double | DataType::Decimal { .. } | DataType::Numeric(_)
+        )
 }
 
 fn prepare_route(
@@ -275,6 +287,8 @@ fn prepare_route(
         match clause {
             "WHERE" => prepared.filter = Some(compiled),
             "KEY" => prepared.key.push(compiled),
+            "TENANT" => prepared.tenant = Some(compiled),
+            "PRIORITY" => prepared.priority = Some(compiled),
             _ => prepared.deliver_at = Some(compiled).filter(|at| !at.depends_on_session()),
         }
     }

@@ -1,23 +1,26 @@
 //! Plans CREATE, ALTER and DROP POLICY, and finds the policies that depend on an object.
 //!
-//! A policy is a part of its table's record. The statement writes the records of the tables and
-//! users that it names again, so that a concurrent DROP is planned again and finds the policy.
+//! A policy is a part of the record of its table or topic. The statement writes the records of the
+//! tables and users that it names again, so that a concurrent DROP is planned again and finds it.
 
 mod predicates;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
+use sql_catalog::unexpected::Reason;
 use sql_query::definitions::policies::named;
+use sql_query::definitions::topics::{as_table, kind_of};
 use sql_syntax::names::check_new;
 use sql_syntax::statement::{ChangePolicy, PolicyChange, PolicyClauses};
 use sqlparser::ast::Expr;
+use types::command::NO_TABLE;
 use types::grant::{Grantee, Privilege};
 use types::ids::{ColumnId, TableId};
-use types::schema::{Policy, Predicate, Role, Table};
-use types::{Error, ErrorCode, SqlState};
+use types::schema::{Policy, Predicate, Role, Table, Topic};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::edits::Edits;
 use crate::limits::POLICIES_MAX;
@@ -26,13 +29,46 @@ use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::user_types::type_users;
 
+/// The table or the topic of a policy.
+struct Holder {
+    /// The key of its record.
+    key: Vec<u8>,
+    /// The table, or the topic as one.
+    record: Arc<Table>,
+    topic: Option<Arc<Topic>>,
+}
+
+fn holder(context: &Context<'_>, statement: &ChangePolicy) -> Result<Holder> {
+    let (key, record, topic) = if statement.is_on_topic {
+        let found = context.topic(&statement.table)?;
+        (
+            found.key,
+            Arc::new(as_table(&found.record)),
+            Some(found.record),
+        )
+    } else {
+        let found = context.table(&statement.table)?;
+        (found.key, found.record, None)
+    };
+    Ok(Holder { key, record, topic })
+}
+
+/// Returns all tables, and as tables the topics that have policies.
+pub(in crate::plan) fn holders(context: &Context<'_>) -> Result<Vec<Arc<Table>>> {
+    let tables = context.search_tables()?.into_iter().map(|of| of.record);
+    let mut topics = (context.catalog()).all_topics(&context.unexpected(Reason::Search))?;
+    topics.retain(|found| !found.record.policies.is_empty());
+    let topics = topics.iter().map(|found| Arc::new(as_table(&found.record)));
+    Ok(tables.chain(topics).collect())
+}
+
 pub(in crate::plan) fn plan(context: &Context<'_>, statement: &ChangePolicy) -> Result<Plan> {
     let name = &statement.name;
     let may_skip = matches!(statement.change, PolicyChange::Drop { if_exists: true });
     if !may_skip {
         context.require(Role::Dba, statement.kind())?;
     }
-    let found = match context.table(&statement.table) {
+    let found = match holder(context, statement) {
         Err(Failure::Refused(error)) if may_skip => {
             return Ok(Plan::nothing(Answer::skipped(&error.message)));
         }
@@ -42,7 +78,8 @@ pub(in crate::plan) fn plan(context: &Context<'_>, statement: &ChangePolicy) -> 
     let at = table.policies.iter().position(|of| of.name == *name);
     let old = at.map(|at| table.policies.remove(at));
     let missing = format!(
-        "policy \"{name}\" for table \"{}\" does not exist",
+        "policy \"{name}\" for {} \"{}\" does not exist",
+        kind_of(&table),
         table.name
     );
     if may_skip && old.is_none() {
@@ -95,7 +132,7 @@ pub(super) fn check_kind(table: &Table) -> types::Result<()> {
 fn store(
     context: &Context<'_>,
     statement: &ChangePolicy,
-    (found, mut table): (&Found<Table>, Table),
+    (found, mut table): (&Holder, Table),
     new: Option<Policy>,
 ) -> Result<Plan> {
     if let Some(plan) = jobs::wait_for_rewrite(&table) {
@@ -108,7 +145,10 @@ fn store(
             return Err(exists(&table, &policy.name).into());
         }
         if table.policies.len() >= POLICIES_MAX {
-            let message = format!("a table can have at most {POLICIES_MAX} policies");
+            let message = format!(
+                "a {} can have at most {POLICIES_MAX} policies",
+                kind_of(&table)
+            );
             return Err(invalid(message).into());
         }
         let sources: BTreeSet<TableId> = policy.sources().into_iter().collect();
@@ -133,9 +173,16 @@ fn store(
         let at = table.policies.partition_point(|of| of.name < policy.name);
         table.policies.insert(at, policy);
     }
-    draft.require_support(&table);
-    type_users::register(context, &mut draft, &table)?;
-    draft.put(found.key.clone(), json(&table));
+    if let Some(topic) = &found.topic {
+        type_users::refuse_named(context, &table, "the policy of a topic")?;
+        draft.require(Feature::TopicPolicies);
+        let (policies, topic) = (table.policies.clone(), Topic::clone(topic));
+        draft.put(found.key.clone(), json(&Topic { policies, ..topic }));
+    } else {
+        draft.require_support(&table);
+        type_users::register(context, &mut draft, &table)?;
+        draft.put(found.key.clone(), json(&table));
+    }
     let (kind, name, target) = (statement.kind(), &statement.name, table.qualified_name());
     draft.audit_object(&context.session, kind, &target, name);
     let done = match statement.change {
@@ -148,11 +195,14 @@ fn store(
 
 fn with_clauses(
     context: &Context<'_>,
-    table: &Found<Table>,
+    table: &Holder,
     mut policy: Policy,
     clauses: &PolicyClauses,
 ) -> Result<Policy> {
     let problem = match policy.command {
+        _ if table.topic.is_some() && clauses.check.is_some() => {
+            Some("WITH CHECK cannot be applied to a topic; use USING")
+        }
         Some(Privilege::Insert) if clauses.using.is_some() => {
             Some("only WITH CHECK expression allowed for INSERT")
         }
@@ -182,8 +232,8 @@ fn with_clauses(
 }
 
 fn exists(table: &Table, policy: &str) -> Error {
-    let table = &table.name;
-    let message = format!("policy \"{policy}\" for table \"{table}\" already exists");
+    let (kind, table) = (kind_of(table), &table.name);
+    let message = format!("policy \"{policy}\" for {kind} \"{table}\" already exists");
     SqlState::DuplicateObject.failed(message)
 }
 
@@ -192,14 +242,15 @@ fn exists(table: &Table, policy: &str) -> Error {
 /// Returns the error for `what`, which cannot be dropped because of a policy.
 fn depended_on(what: &str, table: &Table, policy: &Policy) -> Error {
     SqlState::DependentObjects.failed(format!(
-        "cannot drop {what} because other objects depend on it: policy {} on table {} depends on \
+        "cannot drop {what} because other objects depend on it: policy {} on {} {} depends on \
          it; alter or drop the policy first",
         policy.name,
+        kind_of(table),
         table.qualified_name()
     ))
 }
 
-/// Drops the policies of other tables that read one of these dropped tables.
+/// Drops the policies of other tables and of topics that read one of these dropped tables.
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if there are such policies and `cascade` is false.
@@ -210,8 +261,7 @@ pub(super) fn drop_readers(
     cascade: bool,
 ) -> Result<()> {
     let reads = |policy: &Policy| policy.sources().iter().any(|id| dropped.contains(id));
-    for found in context.search_tables()? {
-        let table = &found.record;
+    for table in &holders(context)? {
         let first = table.policies.iter().find(|policy| reads(policy));
         let Some(first) = first.filter(|_| !dropped.contains(&table.id)) else {
             continue;
@@ -219,8 +269,16 @@ pub(super) fn drop_readers(
         if !cascade {
             return Err(depended_on("the table", table, first).into());
         }
-        if let Some(table) = edits.table(context, table.id)? {
-            table.policies.retain(|policy| !reads(policy));
+        let (catalog, read) = (context.catalog(), context.snapshot());
+        let policies = match table.id {
+            NO_TABLE => match catalog.topic(read, &table.namespace, &table.name)? {
+                Some(of) => (edits.topic(context, of.record.id)?).map(|of| &mut of.policies),
+                None => None,
+            },
+            id => edits.table(context, id)?.map(|of| &mut of.policies),
+        };
+        if let Some(policies) = policies {
+            policies.retain(|policy| !reads(policy));
         }
     }
     Ok(())
@@ -243,8 +301,8 @@ pub(super) fn user_of_column(
     table: &Table,
     column: ColumnId,
 ) -> Result<Option<(Table, Policy)>> {
-    let others = context.search_tables()?;
-    let others = others.iter().map(|found| &*found.record);
+    let others = holders(context)?;
+    let others = others.iter().map(|other| &**other);
     for of in others.filter(|other| other.id != table.id).chain([table]) {
         for policy in &of.policies {
             if uses(policy, of.id, table, column)? {
@@ -280,10 +338,10 @@ pub(super) fn drop_users_of_column(
 /// Returns an error if a policy names a user. It would apply to a later user with the same name.
 pub(in crate::plan) fn check_unnamed(context: &Context<'_>, user: &str) -> Result<()> {
     let grantee = Grantee::User(user.to_owned());
-    for found in context.search_tables()? {
-        let mut policies = found.record.policies.iter();
+    for table in holders(context)? {
+        let mut policies = table.policies.iter();
         if let Some(policy) = policies.find(|policy| policy.grantees.contains(&grantee)) {
-            return Err(depended_on(&format!("user {user}"), &found.record, policy).into());
+            return Err(depended_on(&format!("user {user}"), &table, policy).into());
         }
     }
     Ok(())

@@ -284,9 +284,10 @@ fn check(
     }
     if let Some((of, policy)) = user_of_column(context, table, column.id)? {
         let message = format!(
-            "cannot alter type of a column used in a policy definition: policy {} on table {} \
+            "cannot alter type of a column used in a policy definition: policy {} on {} {} \
              depends on column \"{name}\"",
             policy.name,
+            sql_query::definitions::topics::kind_of(&of),
             of.qualified_name()
         );
         return Err(SqlState::Unsupported.failed(message).into());

@@ -137,7 +137,7 @@ fn an_insert_writes_one_row_and_its_message() {
             topic_id: 1,
             partition: partition_of("user_123", &event.message_key, 1),
             payload: PayloadMode::Full.into(),
-            key: None
+            ..RouteTarget::default()
         }]
     );
 }

@@ -409,7 +409,7 @@ pub(super) fn described(table: &Table) -> String {
     let kind = if table.view.is_some() {
         "view"
     } else {
-        "table"
+        sql_query::definitions::topics::kind_of(table)
     };
     format!("{kind} {}", table.qualified_name())
 }
@@ -419,8 +419,7 @@ pub(super) fn described(table: &Table) -> String {
 /// Refuses to rename a label that the definition of a table or view may contain in its SQL text,
 /// because this text would still have the old label.
 fn check_not_named(context: &Context<'_>, record: &TypeRecord, label: &str) -> Result<()> {
-    for found in context.search_tables()? {
-        let table = &found.record;
+    for table in &crate::plan::schema::policies::holders(context)? {
         let mut sources = table.view.iter().flat_map(|view| &view.sources);
         let mut subqueries = table.policies.iter().flat_map(Policy::sources);
         let is_user = record.used_by.contains(&table.id)

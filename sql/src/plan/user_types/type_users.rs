@@ -364,6 +364,25 @@ pub(in crate::plan) fn register(
     Ok(())
 }
 
+/// Refuses a definition that names a user's type, if no record of a type can list it as a user.
+pub(in crate::plan) fn refuse_named(
+    context: &Context<'_>,
+    table: &Table,
+    what: &str,
+) -> Result<()> {
+    for (namespace, name) in named_types(table)? {
+        if (context
+            .catalog()
+            .user_type(context.snapshot(), &namespace, &name)?)
+        .is_some()
+        {
+            let what = format!("the type {name} in {what}; compare with a plain literal");
+            return Err(unsupported(&what).into());
+        }
+    }
+    Ok(())
+}
+
 /// Returns true for composite types and for domains over them.
 fn is_composite(of: &UserType) -> bool {
     match of {

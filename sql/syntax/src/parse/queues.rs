@@ -20,7 +20,8 @@ use crate::statement::{
 
 const GROUP_OPTIONS: &str = "max_deliveries, dead_letter, backoff_ms, backoff_max_ms, \
     lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight, max_in_flight_per_user, \
-    max_per_second, wake_url, wake_secret, history_seconds and history_max_bytes";
+    max_in_flight_per_tenant, max_per_second, wake_url, wake_secret, history_seconds and \
+    history_max_bytes";
 
 pub(super) fn create_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_not_exists = if_not_exists(tokens)?;
@@ -94,6 +95,7 @@ fn group_changes(mut options: Options) -> Result<GroupChanges> {
         lease_seconds: number("lease_seconds", 1..=LEASE_MAX_MS / 1_000)?,
         max_in_flight: number("max_in_flight", 1..=GROUP_OPTION_MAX)?,
         max_in_flight_per_user: number("max_in_flight_per_user", 1..=GROUP_OPTION_MAX)?,
+        max_in_flight_per_tenant: number("max_in_flight_per_tenant", 1..=GROUP_OPTION_MAX)?,
         history_seconds: number("history_seconds", 0..=HISTORY_MAX_SECONDS)?,
         history_max_bytes: number("history_max_bytes", 1..=HISTORY_MAX_BYTES)?,
         dead_letter: options
@@ -161,7 +163,8 @@ fn fair_by(entry: &Entry) -> Result<FairBy> {
         OptionValue::Null => Ok(FairBy::Nothing),
         OptionValue::Text(text) if text.eq_ignore_ascii_case("user") => Ok(FairBy::User),
         OptionValue::Text(text) if text.eq_ignore_ascii_case("key") => Ok(FairBy::Key),
-        _ => Err(entry.expected("'user', 'key' or NULL")),
+        OptionValue::Text(text) if text.eq_ignore_ascii_case("tenant") => Ok(FairBy::Tenant),
+        _ => Err(entry.expected("'user', 'key', 'tenant' or NULL")),
     }
 }
 
@@ -265,19 +268,19 @@ pub(super) fn publish(tokens: &mut Tokens<'_>) -> Result<Statement> {
         true => tokens.parenthesized(|tokens| tokens.name("a column"))?,
         false => vec!["key".to_owned(), "payload".to_owned()],
     };
-    let (key_at, payload_at) = match names.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["key", "payload"] => (Some(0), 1),
-        ["payload", "key"] => (Some(1), 0),
-        ["payload"] => (None, 0),
-        _ => {
-            let message = "the columns of PUBLISH are (key, payload) or (payload)";
-            return Err(invalid(message, at));
-        }
+    let position = |column| names.iter().position(|name| name == column);
+    let all = ["key", "payload", "tenant", "priority"].map(position);
+    let is_whole = all.iter().flatten().count() == names.len();
+    let (true, [key_at, Some(payload_at), tenant_at, priority_at]) = (is_whole, all) else {
+        let message = "the columns of PUBLISH are payload, and optionally key, tenant and priority";
+        return Err(invalid(message, at));
     };
     Ok(Statement::Publish(Box::new(Publish {
         topic,
         key_at,
         payload_at,
+        tenant_at,
+        priority_at,
         source: insert_source(tokens)?,
     })))
 }

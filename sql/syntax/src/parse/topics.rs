@@ -63,18 +63,25 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         } else {
             None
         };
-        let (mut key, mut deliver_at) = (Vec::new(), None);
+        let (mut key, [mut deliver_at, mut tenant, mut priority]) =
+            (Vec::new(), [None, None, None]);
         loop {
-            if key.is_empty() && tokens.take_words(&["KEY"]) {
+            let clause = if key.is_empty() && tokens.take_words(&["KEY"]) {
                 key = tokens.parenthesized(Tokens::expr)?;
+                continue;
             } else if deliver_at.is_none() && tokens.take_words(&["DELIVER"]) {
                 tokens.expect_words(&["AT"])?;
-                tokens.expect(&Token::LParen)?;
-                deliver_at = Some(tokens.expr()?);
-                tokens.expect(&Token::RParen)?;
+                &mut deliver_at
+            } else if tenant.is_none() && tokens.take_words(&["TENANT"]) {
+                &mut tenant
+            } else if priority.is_none() && tokens.take_words(&["PRIORITY"]) {
+                &mut priority
             } else {
                 break;
-            }
+            };
+            tokens.expect(&Token::LParen)?;
+            *clause = Some(tokens.expr()?);
+            tokens.expect(&Token::RParen)?;
         }
         let (payload, backfills) = source_options(tokens)?;
         let source = AddSource {
@@ -85,6 +92,8 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
             payload,
             key,
             deliver_at,
+            tenant,
+            priority,
             backfills,
             if_not_exists,
         };

@@ -10,8 +10,10 @@ use crate::names::QualifiedName;
 pub struct ChangePolicy {
     /// Name of the policy.
     pub name: String,
-    /// Its table.
+    /// Its table or its topic.
     pub table: QualifiedName,
+    /// True for ON TOPIC.
+    pub is_on_topic: bool,
     /// The change of the policy.
     pub change: PolicyChange,
 }
@@ -49,6 +51,13 @@ pub struct PolicyClauses {
     /// The condition after WITH CHECK.
     pub check: Option<Expr>,
 }
+
+/// The commands in the policies of topics, each with the privilege that stands for it.
+pub const TOPIC_COMMANDS: [(&str, Privilege); 3] = [
+    ("SELECT", Privilege::Select),
+    ("SIGNAL", Privilege::Update),
+    ("CANCEL", Privilege::Delete),
+];
 
 impl ChangePolicy {
     /// Returns the first words of the statement.

@@ -64,6 +64,10 @@ pub struct Publish {
     pub key_at: Option<usize>,
     /// The position of the payload in each row.
     pub payload_at: usize,
+    /// Same as `key_at`, for the tenant.
+    pub tenant_at: Option<usize>,
+    /// Same as `key_at`, for the priority.
+    pub priority_at: Option<usize>,
     /// The rows, one for each message.
     pub source: InsertSource,
 }
@@ -130,6 +134,8 @@ pub struct GroupChanges {
     pub max_in_flight: Setting<u64>,
     /// `max_in_flight_per_user`.
     pub max_in_flight_per_user: Setting<u64>,
+    /// `max_in_flight_per_tenant`.
+    pub max_in_flight_per_tenant: Setting<u64>,
     /// `max_per_second`, in millionths.
     pub rate_millionths: Setting<u64>,
     /// `wake_url`, which can contain a token.

@@ -9,9 +9,9 @@ use storage::keys::topics as topic_keys;
 use storage::{Direction, KeyRange, Result, ensure};
 use types::ids::{LeaseTimeMs, Offset, TopicId};
 
-use super::numbers::lists_of;
-use super::records::{Item, Lane, Links, List, Place, Share, Status};
-use super::shares::{Loads, NOBODY, all_loads};
+use super::numbers::{Lists, NOBODY, lists_of, with_priority};
+use super::records::{Item, Lane, Links, List, Place, Share, Status, Summary};
+use super::shares::{Loads, all_loads};
 use super::{due, options};
 use crate::check::state::State;
 use crate::groups::lease::Lease;
@@ -31,7 +31,7 @@ pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         group.is_some_and(|group| group.complete),
         "group {name:?} of topic {topic} has options, but no positions"
     );
-    if options.max_in_flight_per_user.is_some() {
+    if options.cap().is_some() {
         loads(state, (topic, &name), partitions)?;
     }
     let Some(dead) = options.dead_letter else {
@@ -110,7 +110,7 @@ pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> R
         leased: summary.leased,
         delayed: summary.delayed,
         redriven: summary.redriven,
-        ready: in_lanes(state, place, summary.turns)?,
+        ready: in_lanes(state, place, summary)?,
         chained: in_chains(state, place)?,
     };
     ensure!(
@@ -120,41 +120,47 @@ pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> R
     Ok(())
 }
 
-/// Returns the lists of lanes, each with its share if the group has a cap. Exactly the shares of
-/// the users below the cap have a turn.
-fn lists_of_lanes(
-    state: &State<'_>,
-    place: Place<'_>,
-    turns: List,
-) -> Result<Vec<(Option<u64>, List)>> {
+/// A list of lanes with its holder, if the group has a cap, and its priority.
+type Lanes = (Option<u64>, u32, List);
+
+/// Returns the lists of lanes. Exactly the shares of the holders below the cap have a turn.
+fn lists_of_lanes(state: &State<'_>, place: Place<'_>, mut summary: Summary) -> Result<Vec<Lanes>> {
+    let all = summary.priorities().iter();
+    let all = Vec::from_iter(all.map(|priority| (None, *priority, *summary.turns_of(*priority))));
     let options = options::options(state.read, place.0, place.1)?.unwrap_or_default();
-    if options.max_in_flight_per_user.is_none() {
-        return Ok(vec![(None, turns)]);
+    if options.cap().is_none() {
+        return Ok(all);
     }
     let mut with_turn = BTreeSet::new();
-    walk(turns, |user| {
-        with_turn.insert(user);
-        Ok(record::required::<Share>(state.read, &key(place, Part::Share, user))?.in_turns)
-    })?;
+    for (_, priority, turns) in all {
+        walk(turns, |number| {
+            with_turn.insert((number, priority));
+            Ok(record::required::<Share>(state.read, &key(place, Part::Share, number))?.in_turns)
+        })?;
+    }
     let (loads, mut lists) = (Loads::new(place, &options), Vec::new());
     for pair in under(state.read, &prefix(place, Part::Share)) {
         let (key, stored) = pair?;
-        let (user, share): (_, Share) = (number_in(&key), record::decode(&key, &stored)?);
+        let (number, share): (_, Share) = (number_in(&key), record::decode(&key, &stored)?);
+        let user = with_priority(number, share.priority);
         let has_room = loads.has_room(state.read, user)?;
         ensure!(
-            [share.has_turn, with_turn.contains(&user)] == [has_room; 2],
+            [
+                share.has_turn,
+                with_turn.contains(&(number, share.priority))
+            ] == [has_room; 2],
             "the turn of share {user:x} does not follow its load"
         );
         ensure!(share.lanes.first.is_some(), "the share {user:x} is empty");
-        lists.push((Some(user), share.lanes));
+        lists.push((Some(user), share.priority, share.lanes));
     }
     Ok(lists)
 }
 
 /// Returns the number of items in the lanes. Each lane must have a turn and items of its own.
-fn in_lanes(state: &State<'_>, place: Place<'_>, turns: List) -> Result<u64> {
+fn in_lanes(state: &State<'_>, place: Place<'_>, summary: Summary) -> Result<u64> {
     let (mut ready, mut with_turn) = (0, 0);
-    for (share, lanes) in lists_of_lanes(state, place, turns)? {
+    for (share, priority, lanes) in lists_of_lanes(state, place, summary)? {
         with_turn += walk(lanes, |number| {
             let mut lane: Lane = record::required(state.read, &key(place, Part::Lane, number))?;
             ensure!(
@@ -164,7 +170,8 @@ fn in_lanes(state: &State<'_>, place: Place<'_>, turns: List) -> Result<u64> {
             for status in [Status::Retry, Status::Fresh] {
                 ready += walk(*lane.list(status), |offset| {
                     let item = item_at(state, place, offset)?;
-                    let belongs = (item.status(), item.share, item.lane) == (status, share, number);
+                    let found = (item.status(), item.share, item.priority, item.lane);
+                    let belongs = found == (status, share, priority, number);
                     ensure!(belongs, "offset {offset} is in the wrong lane");
                     Ok(item.in_lane)
                 })?;
@@ -241,10 +248,7 @@ pub(crate) fn index_record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resu
     {
         // With a cap, `queue` and `summary` check these records.
         let options = options::options(state.read, topic, &group)?.unwrap_or_default();
-        ensure!(
-            options.max_in_flight_per_user.is_some(),
-            "group {group:?} has no cap"
-        );
+        ensure!(options.cap().is_some(), "group {group:?} has no cap");
         return Ok(());
     }
     let cursor = cursor_at(state, place)?;
@@ -318,7 +322,13 @@ fn item(
         && let Some(options) = options::options(state.read, topic, group)?
     {
         let lists = lists_of(&options, Some(&fetched.message()?))?;
-        let fits = (item.share, item.lane, item.chain) == lists;
+        let fits = lists
+            == Lists {
+                holder: item.share,
+                lane: item.lane,
+                chain: item.chain,
+                priority: item.priority,
+            };
         ensure!(fits, "offset {offset} was indexed for other options");
     }
     Ok(())

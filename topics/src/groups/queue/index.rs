@@ -10,7 +10,7 @@ use types::ids::{LeaseTimeMs, Offset};
 use types::queue::GroupOptions;
 
 use super::lists::{LinksOf, Records};
-use super::numbers::lists_of;
+use super::numbers::{lists_of, with_priority};
 use super::records::{Item, Lane, List, Place, Share, Status, Summary};
 use super::shares::{Loads, seat};
 use crate::ApplyContext;
@@ -176,13 +176,18 @@ impl<'b> Index<'b> {
         item: Item,
     ) -> storage::Result<()> {
         let (status, until) = (item.status(), item.until);
-        let (share, lane, chain) = lists_of(self.options, message)?;
-        let chain = item.chain.filter(|_| self.options.ordered_by_key).or(chain);
+        let lists = lists_of(self.options, message)?;
+        let chain = (item.chain.filter(|_| self.options.ordered_by_key)).or(lists.chain);
+        // Only the item remembers the holder of a message that is gone.
+        let holder = item
+            .share
+            .filter(|_| message.is_none_or(Message::is_erased));
         let item = Item {
             status: Status::Blocked.into(),
-            lane,
+            lane: lists.lane,
             chain,
-            share: share.map(|new| item.share.unwrap_or(new)),
+            share: lists.holder.map(|new| holder.unwrap_or(new)),
+            priority: lists.priority,
             ..item
         };
         self.cursor.open += 1;
@@ -218,7 +223,7 @@ impl<'b> Index<'b> {
             _ => Status::Retry,
         };
         item.set_status(status);
-        let (number, share) = (item.lane, item.share);
+        let (number, share) = (item.lane, (item.share, item.priority));
         let known = self.lanes.get(self.batch, number)?;
         let mut lane = known.unwrap_or_default();
         let list = lane.list(status);
@@ -234,23 +239,20 @@ impl<'b> Index<'b> {
     /// Changes the place of a lane in its share, or else in the turns.
     fn change_turns(
         &mut self,
-        share: Option<u64>,
+        (share, priority): (Option<u64>, u32),
         lane: u64,
         how: LaneChange,
     ) -> storage::Result<()> {
         let links: LinksOf<Lane> = |lane| &mut lane.in_turns;
-        let Some(user) = share else {
-            return how(
-                &mut self.lanes,
-                self.batch,
-                (&mut self.summary.turns, links),
-                lane,
-            );
+        let turns = self.summary.turns_of(priority);
+        let Some(holder) = share else {
+            return how(&mut self.lanes, self.batch, (turns, links), lane);
         };
-        let mut share = self.shares.get(self.batch, user)?.unwrap_or_default();
+        let number = with_priority(holder, priority);
+        let mut share = self.shares.get(self.batch, number)?.unwrap_or_default();
         how(&mut self.lanes, self.batch, (&mut share.lanes, links), lane)?;
-        self.shares.set(user, Some(share));
-        self.seat(user)
+        self.shares.set(number, Some(Share { priority, ..share }));
+        self.seat(holder)
     }
 
     /// Counts a lease of an item with this share, or its end.
@@ -264,7 +266,7 @@ impl<'b> Index<'b> {
 
     fn seat(&mut self, user: u64) -> storage::Result<()> {
         let user = (user, self.loads.has_room(self.batch, user)?);
-        seat(self.batch, &mut self.shares, &mut self.summary.turns, user)
+        seat(self.batch, &mut self.shares, &mut self.summary, user)
     }
 
     /// Lets a detached item wait until a lease time.
@@ -337,6 +339,7 @@ impl<'b> Index<'b> {
         let (topic, group, partition) = self.place;
         let item = self.items.change(self.batch, offset)?;
         let (status, until, number, share) = (item.status(), item.until, item.lane, item.share);
+        let priority = item.priority;
         item.set_status(Status::Blocked);
         match status {
             Status::Blocked => {}
@@ -358,7 +361,7 @@ impl<'b> Index<'b> {
                 self.items
                     .unlink(self.batch, (list, |item| &mut item.in_lane), offset)?;
                 if lane.first().is_none() {
-                    self.change_turns(share, number, Records::unlink)?;
+                    self.change_turns((share, priority), number, Records::unlink)?;
                     self.lanes.set(number, None);
                 }
             }
@@ -368,11 +371,11 @@ impl<'b> Index<'b> {
 
     /// Returns the offset of the item whose turn it is.
     pub fn next_turn(&mut self) -> storage::Result<Option<Offset>> {
-        let mut turns = self.summary.turns;
-        if let (Some(user), Some(_)) = (turns.first, self.options.max_in_flight_per_user) {
-            turns = self.shares.change(self.batch, user)?.lanes;
+        let mut next = self.summary.next_turn();
+        if let (Some(share), Some(_)) = (next, self.options.cap()) {
+            next = self.shares.change(self.batch, share)?.lanes.first;
         }
-        let Some(number) = turns.first else {
+        let Some(number) = next else {
             return Ok(None);
         };
         let first = self.lanes.change(self.batch, number)?.first();
@@ -382,13 +385,18 @@ impl<'b> Index<'b> {
 
     /// Detaches the item of [`Index::next_turn`], and moves its lane and its share to the end.
     pub fn take_turn(&mut self, offset: Offset) -> storage::Result<()> {
-        let Item { lane, share, .. } = *self.item(offset)?;
+        let Item {
+            lane,
+            share,
+            priority,
+            ..
+        } = *self.item(offset)?;
         self.detach(offset)?;
-        self.change_turns(share, lane, Records::rotate)?;
-        if let Some(user) = share {
-            let turns = &mut self.summary.turns;
+        self.change_turns((share, priority), lane, Records::rotate)?;
+        if let Some(number) = share.map(|holder| with_priority(holder, priority)) {
+            let turns = self.summary.turns_of(priority);
             self.shares
-                .rotate(self.batch, (turns, |share| &mut share.in_turns), user)?;
+                .rotate(self.batch, (turns, |share| &mut share.in_turns), number)?;
         }
         Ok(())
     }

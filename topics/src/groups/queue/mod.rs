@@ -12,12 +12,13 @@
 //!
 //! - A **chain** lists the items of one user and key, if the group is ordered by key. Only its
 //!   first item can be ready.
-//! - A **lane** lists the ready items of one user, of one user and key, or of the whole partition,
-//!   depending on `fair_by`. Items that have failed come before the others.
+//! - A **lane** lists the ready items of one user, user and key, or tenant, or of the whole
+//!   partition, depending on `fair_by`. Items that have failed come before the others.
 //! - The **turns** list the lanes that have items. A claim takes one item from the first lane, and
 //!   moves that lane to the end.
-//! - With `max_in_flight_per_user`, a **share** lists the lanes of one user, and the turns list the
-//!   shares of the users who are below that cap.
+//! - With a cap, a **share** lists the lanes of one holder, which is a user or a tenant. The turns
+//!   then list the shares of the holders who are below the cap.
+//! - Each **priority** has its own lanes, shares and turns.
 //!
 //! All of these are linked lists, so a claim reads a few records by their keys. Its time depends
 //! neither on the backlog nor on the tombstones of finished items. Only the ends of leases and of

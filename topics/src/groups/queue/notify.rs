@@ -223,7 +223,8 @@ pub(super) fn search(
         };
         // The messages that a user has only written are in the chain without an owner.
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
-        for owner in owner.into_iter().chain([""]) {
+        let ownerless = Some("").filter(|_| command.reaches_ownerless != Some(false));
+        for owner in owner.into_iter().chain(ownerless) {
             search.walk(read, command, owner, preferred)?;
         }
         if is_signal {
@@ -253,7 +254,7 @@ impl Search {
     fn add_families(
         &mut self,
         read: &dyn Read,
-        command: &Notify,
+        (command, wanted): (&Notify, Option<&String>),
         (partition, chain): (PartitionId, u64),
     ) -> storage::Result<()> {
         let place = (command.topic_id, self.group.as_str(), partition);
@@ -266,7 +267,7 @@ impl Search {
                 break;
             }
             end = link.root.offset;
-            if command.user.as_ref().is_none_or(|of| *of == link.author) {
+            if wanted.is_none_or(|of| *of == link.author) {
                 members += link.family_size(read)?;
                 self.families.push(link);
             } else {
@@ -307,8 +308,10 @@ impl Search {
             return Ok(());
         };
         let partition = partition_of(owner, &command.key, command.partitions);
+        let reaches_all = owner.is_empty() && command.reaches_ownerless == Some(true);
+        let wanted = command.user.as_ref().filter(|_| !reaches_all);
         if command.signal.is_none() {
-            self.add_families(read, command, (partition, number))?;
+            self.add_families(read, (command, wanted), (partition, number))?;
         }
         let key = keys::topics::cursor(topic, &self.group, partition);
         let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
@@ -350,12 +353,12 @@ impl Search {
                 let message = fetched.message()?;
                 let author = message.author()?;
                 // Other users and keys can have the same hash.
-                let is_reached = message.sender() == sender
-                    && command.user.as_ref().is_none_or(|user| *user == author);
+                let is_reached =
+                    message.sender() == sender && wanted.is_none_or(|user| *user == author);
                 (is_reached, message.version)
             } else {
                 // After retention, a job may still run. Its chain tells its owner, but no writer.
-                let is_known = !owner.is_empty() || command.user.is_none();
+                let is_known = !owner.is_empty() || wanted.is_none();
                 (
                     is_known && item.status() == Status::Leased,
                     Version::default(),

@@ -3,6 +3,7 @@
 use prost::Message;
 use types::history::Timings;
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, WallTimeUs};
+use types::queue::{DEFAULT_PRIORITY, PRIORITIES};
 
 use crate::groups::lease_id::LeaseId;
 
@@ -35,7 +36,7 @@ pub struct Links {
 /// The summary of a partition's index. It is part of the cursor.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Summary {
-    /// The lanes or the shares that have items, in the order of their turns.
+    /// The lanes or the shares that have items of the default priority, in order.
     #[prost(message, required, tag = "1")]
     pub turns: List,
     /// Number of leased items.
@@ -59,6 +60,49 @@ pub struct Summary {
     /// Number of items that REDRIVE has returned.
     #[prost(uint64, tag = "8")]
     pub redriven: u64,
+    /// The turns of the other priorities, if the index has ever had one.
+    #[prost(message, optional, tag = "9")]
+    pub other_turns: Option<OtherTurns>,
+}
+
+/// Same as [`Summary::turns`], for the priorities 1, 2, 4 and 5.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct OtherTurns {
+    #[prost(message, required, tag = "1")]
+    first: List,
+    #[prost(message, required, tag = "2")]
+    second: List,
+    #[prost(message, required, tag = "4")]
+    fourth: List,
+    #[prost(message, required, tag = "5")]
+    fifth: List,
+}
+
+impl Summary {
+    /// Returns the priorities that may have items, in the order of their delivery.
+    pub fn priorities(&self) -> &'static [u32] {
+        match self.other_turns {
+            Some(_) => &PRIORITIES,
+            None => &[DEFAULT_PRIORITY],
+        }
+    }
+
+    /// Returns the turns of a priority.
+    pub fn turns_of(&mut self, priority: u32) -> &mut List {
+        match priority {
+            1 => &mut self.other_turns.get_or_insert_default().first,
+            2 => &mut self.other_turns.get_or_insert_default().second,
+            4 => &mut self.other_turns.get_or_insert_default().fourth,
+            5 => &mut self.other_turns.get_or_insert_default().fifth,
+            _ => &mut self.turns,
+        }
+    }
+
+    /// Returns the lane or the share whose turn it is.
+    pub fn next_turn(mut self) -> Option<u64> {
+        let mut priorities = self.priorities().iter();
+        priorities.find_map(|priority| self.turns_of(*priority).first)
+    }
 }
 
 /// The summary of a group's history, and the times of all its jobs. It is part of the group's
@@ -161,9 +205,13 @@ pub struct Item {
     /// True if its parent may need its outcome.
     #[prost(bool, tag = "18")]
     pub is_child: bool,
-    /// The number of its user's share, if the group has `max_in_flight_per_user`.
+    /// The number of its user or its tenant, if the group has a cap. It is also that of the share
+    /// for the default priority.
     #[prost(fixed64, optional, tag = "19")]
     pub share: Option<u64>,
+    /// One of [`PRIORITIES`].
+    #[prost(uint32, tag = "20")]
+    pub priority: u32,
 }
 
 impl Item {
@@ -216,7 +264,7 @@ impl Lane {
     }
 }
 
-/// The lanes of one user in a partition. It exists while there are any.
+/// The lanes of one holder and priority in a partition. It exists while there are any.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Share {
     /// Its neighbours in [`Summary::turns`].
@@ -225,9 +273,12 @@ pub struct Share {
     /// The lanes, in the order of their turns.
     #[prost(message, required, tag = "2")]
     pub lanes: List,
-    /// True if it is in [`Summary::turns`], because its user is below the cap.
+    /// True if it is in [`Summary::turns`], because its holder is below the cap.
     #[prost(bool, tag = "3")]
     pub has_turn: bool,
+    /// One of [`PRIORITIES`].
+    #[prost(uint32, tag = "4")]
+    pub priority: u32,
 }
 
 #[cfg(test)]
@@ -288,15 +339,19 @@ mod tests {
             in_turns: links,
             lanes: list,
             has_turn: true,
+            priority: 0,
         };
         assert_eq!(hex(&share), "0a04080110021204080110021801");
+        let priority = 5;
+        assert!(hex(&Share { priority, ..share }).ends_with("18012005"));
+        assert!(hex(&Item { priority, ..child }).ends_with("a00105"));
         let lane = Lane {
             in_turns: links,
             retries: list,
             fresh: List::default(),
         };
         assert_eq!(hex(&lane), "0a04080110021204080110021a00");
-        let summary = Summary {
+        let mut summary = Summary {
             turns: list,
             leased: 2,
             delayed: 3,
@@ -305,7 +360,10 @@ mod tests {
             granted_end: 6,
             trimmed: 7,
             redriven: 8,
+            other_turns: None,
         };
         assert_eq!(hex(&summary), "0a04080110021002180320042805300638074008");
+        *summary.turns_of(4) = list;
+        assert!(hex(&summary).ends_with("40084a0c0a0012002204080110022a00"));
     }
 }

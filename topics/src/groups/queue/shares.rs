@@ -1,7 +1,7 @@
-//! Keeps each user within `max_in_flight_per_user` (`docs/adr/0080-shares.md`).
+//! Keeps each holder, which is a user or a tenant, within the cap (`docs/adr/0080-shares.md`).
 //!
-//! A user's load is the number of their leased messages in the whole group. While it is at the cap,
-//! the user's shares are out of the turns in all partitions, so no claim reads them.
+//! A holder's load is the number of its leased messages in the whole group. While it is at the cap,
+//! the holder's shares are out of the turns in all partitions, so no claim reads them.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,11 @@ use types::ids::TopicId;
 use types::queue::GroupOptions;
 
 use super::lists::Records;
-use super::records::{List, Place, Share};
+use super::numbers::{NOBODY, with_priority};
+use super::records::{Place, Share, Summary};
 use crate::groups::record::{self, Cursor, Group};
 
-/// The share of the messages without a user. It has no load.
-pub const NOBODY: u64 = 0;
-
-/// The loads of a group's users, with the changes that are not in the batch yet.
+/// The loads of a group's holders, with the changes that are not in the batch yet.
 pub struct Loads<'a> {
     group: (TopicId, &'a str),
     cap: u64,
@@ -30,90 +28,87 @@ impl<'a> Loads<'a> {
     pub fn new((topic, group, _): Place<'a>, options: &GroupOptions) -> Loads<'a> {
         Loads {
             group: (topic, group),
-            cap: options.max_in_flight_per_user.unwrap_or(u64::MAX),
+            cap: options.cap().unwrap_or(u64::MAX),
             changed: BTreeMap::new(),
         }
     }
 
-    fn key(&self, user: u64) -> Vec<u8> {
-        numbered(&loads_prefix(self.group.0, self.group.1), user)
+    fn key(&self, holder: u64) -> Vec<u8> {
+        numbered(&loads_prefix(self.group.0, self.group.1), holder)
     }
 
-    fn get(&self, read: &dyn Read, user: u64) -> Result<u64> {
-        match self.changed.get(&user) {
+    fn get(&self, read: &dyn Read, holder: u64) -> Result<u64> {
+        match self.changed.get(&holder) {
             Some(load) => Ok(*load),
-            None => Ok(record::load(read, &self.key(user))?.unwrap_or(0)),
+            None => Ok(record::load(read, &self.key(holder))?.unwrap_or(0)),
         }
     }
 
-    /// Returns true if a user may get another message.
-    pub fn has_room(&self, read: &dyn Read, user: u64) -> Result<bool> {
-        Ok(self.get(read, user)? < self.cap)
+    /// Returns true if a holder may get another message.
+    pub fn has_room(&self, read: &dyn Read, holder: u64) -> Result<bool> {
+        Ok(self.get(read, holder)? < self.cap)
     }
 
-    /// Changes a user's load.
-    pub fn add(&mut self, read: &dyn Read, user: u64, change: i64) -> Result<()> {
-        if user != NOBODY {
-            let load = self.get(read, user)?.saturating_add_signed(change);
-            self.changed.insert(user, load);
+    /// Changes a holder's load.
+    pub fn add(&mut self, read: &dyn Read, holder: u64, change: i64) -> Result<()> {
+        if holder != NOBODY {
+            let load = self.get(read, holder)?.saturating_add_signed(change);
+            self.changed.insert(holder, load);
         }
         Ok(())
     }
 
-    /// Stores the changes, and corrects the turns of the users who have reached or left the cap.
+    /// Stores the changes, and corrects the turns of the holders who have reached or left the cap.
     /// All cursors and shares of the group must be in the batch.
     pub fn store(&mut self, batch: &mut Batch) -> Result<()> {
         let mut crossed = Vec::new();
-        for (user, load) in std::mem::take(&mut self.changed) {
-            if self.has_room(batch, user)? != (load < self.cap) {
-                crossed.push((user, load < self.cap));
+        for (holder, load) in std::mem::take(&mut self.changed) {
+            if self.has_room(batch, holder)? != (load < self.cap) {
+                crossed.push((holder, load < self.cap));
             }
             match load {
-                0 => batch.delete(self.key(user)),
-                _ => record::store(batch, self.key(user), &load),
+                0 => batch.delete(self.key(holder)),
+                _ => record::store(batch, self.key(holder), &load),
             }
         }
         seat_everywhere(batch, self.group, &crossed)
     }
 }
 
-/// Returns the stored loads of a group, by user.
+/// Returns the stored loads of a group, by holder.
 pub fn all_loads(read: &dyn Read, topic: TopicId, group: &str) -> Result<BTreeMap<u64, u64>> {
     let load = |(key, stored): storage::Pair| -> Result<(u64, u64)> {
-        let user = key.last_chunk().map_or(0, |of| u64::from_be_bytes(*of));
-        Ok((user, record::decode(&key, &stored)?))
+        let holder = key.last_chunk().map_or(0, |of| u64::from_be_bytes(*of));
+        Ok((holder, record::decode(&key, &stored)?))
     };
     let pairs = under(read, &loads_prefix(topic, group));
     pairs.map(|pair| load(pair?)).collect()
 }
 
-/// Corrects the turns of the users who have leases, if the cap has changed.
+/// Corrects the turns of the holders who have leases, if the cap has changed.
 pub fn follow_cap(
     batch: &mut Batch,
     (topic, group): (TopicId, &str),
     options: &GroupOptions,
 ) -> Result<()> {
-    let (key, user_cap) = (
-        keys::topics::group(topic, group),
-        options.max_in_flight_per_user,
-    );
+    let (key, user_cap) = (keys::topics::group(topic, group), options.cap());
     let Some(before) = record::load::<Group>(batch, &key)?.filter(|of| of.user_cap != user_cap)
     else {
         return Ok(());
     };
     record::store(batch, key, &Group { user_cap, ..before });
     let loads = all_loads(batch, topic, group)?.into_iter();
-    let users = loads.map(|(user, load)| (user, user_cap.is_none_or(|cap| load < cap)));
-    seat_everywhere(batch, (topic, group), &users.collect::<Vec<_>>())
+    let holders = loads.map(|(holder, load)| (holder, user_cap.is_none_or(|cap| load < cap)));
+    seat_everywhere(batch, (topic, group), &holders.collect::<Vec<_>>())
 }
 
-/// Calls [`seat`] for these users in all partitions of a group.
+/// Calls [`seat`] for these holders in all partitions of a group.
 fn seat_everywhere(
     batch: &mut Batch,
     (topic, group): (TopicId, &str),
-    users: &[(u64, bool)],
+    holders: &[(u64, bool)],
 ) -> Result<()> {
-    if users.is_empty() {
+    if holders.is_empty() {
         return Ok(());
     }
     let cursors = keys::topics::group_prefix(Kind::Cursor, topic, group);
@@ -127,8 +122,8 @@ fn seat_everywhere(
         };
         let partition = key.last_chunk().map_or(0, |of| u32::from_be_bytes(*of));
         let mut shares = Records::new((topic, group, partition), Part::Share);
-        for user in users {
-            seat(batch, &mut shares, &mut summary.turns, *user)?;
+        for holder in holders {
+            seat(batch, &mut shares, &mut summary, *holder)?;
         }
         shares.store(batch);
         if cursor.queue.replace(summary) != Some(summary) {
@@ -138,26 +133,32 @@ fn seat_everywhere(
     Ok(())
 }
 
-/// Keeps a user's share in the turns only if the user has room. Removes a share without lanes.
+/// Keeps a holder's shares in the turns only if it has room. Removes those without lanes.
 pub fn seat(
     read: &dyn Read,
     shares: &mut Records<Share>,
-    turns: &mut List,
-    (user, has_room): (u64, bool),
+    summary: &mut Summary,
+    (holder, has_room): (u64, bool),
 ) -> Result<()> {
-    let Some(share) = shares.get(read, user)? else {
-        return Ok(());
-    };
-    let has_turn = has_room && share.lanes.first.is_some();
-    if has_turn != share.has_turn {
-        match has_turn {
-            true => shares.push(read, (turns, |share| &mut share.in_turns), user)?,
-            false => shares.unlink(read, (turns, |share| &mut share.in_turns), user)?,
+    for priority in summary.priorities() {
+        let (number, turns) = (
+            with_priority(holder, *priority),
+            summary.turns_of(*priority),
+        );
+        let Some(share) = shares.get(read, number)? else {
+            continue;
+        };
+        let has_turn = has_room && share.lanes.first.is_some();
+        if has_turn != share.has_turn {
+            match has_turn {
+                true => shares.push(read, (turns, |share| &mut share.in_turns), number)?,
+                false => shares.unlink(read, (turns, |share| &mut share.in_turns), number)?,
+            }
+            shares.change(read, number)?.has_turn = has_turn;
         }
-        shares.change(read, user)?.has_turn = has_turn;
-    }
-    if share.lanes.first.is_none() {
-        shares.set(user, None);
+        if share.lanes.first.is_none() {
+            shares.set(number, None);
+        }
     }
     Ok(())
 }

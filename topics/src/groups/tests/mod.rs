@@ -93,6 +93,7 @@ impl World {
                 partition,
                 payload: PayloadMode::Full.into(),
                 key: None,
+                ..RouteTarget::default()
             }],
         };
         let appended = self.apply(0, |batch, at| {

@@ -137,6 +137,10 @@ pub struct Notify {
     /// The signal. None for a cancel.
     #[prost(message, optional, tag = "7")]
     pub signal: Option<Signal>,
+    /// The verdict of the topic's policies, if it has some: true for all messages without an owner,
+    /// and false for none of them. It replaces the comparison of `user` with their writers.
+    #[prost(bool, optional, tag = "8")]
+    pub reaches_ownerless: Option<bool>,
 }
 
 /// The signal of a [`Notify`].
@@ -241,6 +245,7 @@ mod tests {
                 name: "n".to_owned(),
                 value: "1".to_owned(),
             }),
+            reaches_ownerless: None,
         };
         let frozen = b"\xea\x01\x17\x08\x01\x10\x02\x1a\x01k\x22\x01u\x2a\x01s\x30\x01\
                        \x3a\x06\x0a\x01n\x12\x011";

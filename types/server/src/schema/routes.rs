@@ -79,6 +79,12 @@ pub struct Route {
     /// SQL text of the expression of DELIVER AT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliver_at: Option<String>,
+    /// SQL text of the expression of TENANT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// SQL text of the expression of PRIORITY.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<String>,
     /// The job that sends the messages of the rows which existed before the route, while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfilled_by: Option<JobId>,
@@ -98,15 +104,24 @@ impl Route {
     pub fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let filter = self.filter.iter().map(|text| ("WHERE", text.as_str()));
         let key = self.key.iter().map(|text| ("KEY", text.as_str()));
-        let time = self.deliver_at.iter();
-        filter
-            .chain(key)
-            .chain(time.map(|text| ("DELIVER AT", text.as_str())))
+        filter.chain(key).chain(self.further_texts())
+    }
+
+    /// Same as [`Route::texts`], for the clauses after KEY, which have one expression each.
+    pub fn further_texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("DELIVER AT", &self.deliver_at),
+            ("TENANT", &self.tenant),
+            ("PRIORITY", &self.priority),
+        ];
+        (all.into_iter()).filter_map(|(clause, text)| Some((clause, text.as_deref()?)))
     }
 
     /// Returns the SQL texts of all expressions, for changes.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
         let texts = self.filter.iter_mut().chain(&mut self.key);
-        texts.chain(&mut self.deliver_at)
+        (texts.chain(&mut self.deliver_at))
+            .chain(&mut self.tenant)
+            .chain(&mut self.priority)
     }
 }

@@ -25,7 +25,11 @@ async fn bad_options_and_loops_are_refused() {
         ("max_per_second = 0.0000009", "a number from 0.000001"),
         ("max_per_second = 1e10", "a number from 0.000001"),
         ("max_per_second = 'NaN'", "a number from 0.000001"),
-        ("fair_by = 'tenant'", "'user', 'key' or NULL"),
+        ("fair_by = 'company'", "'user', 'key', 'tenant' or NULL"),
+        (
+            "max_in_flight_per_user = 1, max_in_flight_per_tenant = 1",
+            "but not both",
+        ),
         ("ordered_by_key = 'maybe'", "true or false"),
         (
             "backoff_ms = 9, backoff_max_ms = 8",

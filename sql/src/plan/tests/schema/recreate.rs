@@ -177,7 +177,7 @@ const DEPENDENTS: &str = "
     CREATE TABLE other.unrelated (id INT PRIMARY KEY);
     ALTER TOPIC changes ADD SOURCE parts ON INSERT WHERE parts.mood = 'sad'::demo.mood
         WITH (payload = 'diff');
-    ALTER TOPIC changes ADD SOURCE \"Baskets\" ON DELETE;
+    ALTER TOPIC changes ADD SOURCE \"Baskets\" ON DELETE TENANT ('a' || 'b') PRIORITY (1);
     ALTER TOPIC changes ADD SOURCE other.unrelated ON DELETE;
     ALTER TOPIC other.all_changes ADD SOURCE demo.parts ON UPDATE;
     CREATE VIEW moods AS SELECT * FROM demo.parts WHERE demo.parts.mood = 'sad'::mood;
@@ -336,4 +336,27 @@ fn an_index_whose_rebuild_has_failed_is_left_out() {
     let left_out = create(&database, &table("t", "again")).left_out;
     assert!(left_out[0].starts_with("index odd of table demo.t"));
     database.ok("root", "INSERT INTO again VALUES (1), (3)");
+}
+
+#[test]
+fn the_policies_of_a_topic_read_the_new_tables() {
+    let database = database();
+    database.ok(
+        "root",
+        "CREATE TOPIC changes;
+         CREATE POLICY a ON TOPIC changes FOR SIGNAL USING (key IN (SELECT code FROM parts));
+         CREATE POLICY b ON TOPIC changes AS RESTRICTIVE
+             USING (EXISTS (SELECT 1 FROM parts WHERE code = name));
+         CREATE TABLE topic (id INT); CREATE POLICY c ON topic USING (true)",
+    );
+    for policy in create(&database, &namespace("demo", "copied")).policies {
+        database.ok("root", &policy.statement);
+    }
+    let of = |namespace: &str| {
+        let sql =
+            format!("SELECT * FROM system.topic_policies WHERE topic_id LIKE '{namespace}.%'");
+        database.texts("root", &sql).join("\n")
+    };
+    assert_eq!(of("demo").matches("demo.parts").count(), 2);
+    assert_eq!(of("copied"), of("demo").replace("demo.", "copied."));
 }

@@ -84,6 +84,7 @@ impl Queue {
                 partition,
                 payload: 0,
                 key: Some(key.to_owned()),
+                ..RouteTarget::default()
             }],
             ..RowEvent::default()
         };

@@ -78,7 +78,7 @@ impl Model {
     pub fn lane(&self, offset: Offset) -> Sender {
         let (user, key) = self.sender(offset);
         match self.options.fair_by() {
-            FairBy::Nothing => ("", ""),
+            FairBy::Nothing | FairBy::Tenant => ("", ""),
             FairBy::User => (user, ""),
             FairBy::Key => (user, key),
         }

@@ -64,6 +64,7 @@ impl Queue {
                 partition: partition_of(user, "a", self.partitions),
                 payload: 0,
                 key: Some("a".to_owned()),
+                ..RouteTarget::default()
             }],
             ..RowEvent::default()
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::auth::{LoginResponse, MeResponse};
+use api::auth::{LoginResponse, MeResponse, NewKeyRequest, NewKeyResponse};
 use api::sql::OpenedTransaction;
 use api::{SqlRequest, SqlResponse, paths};
 use reqwest::Method;
@@ -111,6 +111,15 @@ impl Client {
     /// Exchanges the refresh token for new tokens.
     pub async fn refresh(&self) -> Result<Answer<LoginResponse>, Error> {
         self.inner.refresh().await
+    }
+
+    /// Creates an API key. This needs the role `dba`.
+    pub async fn create_key(
+        &self,
+        request: &NewKeyRequest,
+    ) -> Result<Answer<NewKeyResponse>, Error> {
+        self.post(paths::AUTH_KEYS, request, &RequestOptions::default())
+            .await
     }
 
     /// Returns the user that the token belongs to.

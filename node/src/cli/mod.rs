@@ -24,6 +24,7 @@ mod terminal;
 mod text_file;
 mod topic;
 mod transfer;
+mod user;
 
 use clap::Subcommand;
 
@@ -59,6 +60,8 @@ pub enum Command {
     Import(Box<transfer::import::ImportArgs>),
     /// Print the types of rows for the SDK in TypeScript or Python
     Types(row_types::TypesArgs),
+    /// Create API keys for users
+    User(user::UserArgs),
     /// Show the cluster and change its members
     Cluster(cluster::ClusterArgs),
     /// Back up the whole cluster to a directory or a bucket, and manage the backups
@@ -80,6 +83,7 @@ impl Command {
             Command::Export(args) => Some(&args.connection),
             Command::Import(args) => Some(&args.connection),
             Command::Types(args) => Some(&args.connection),
+            Command::User(args) => Some(&args.connection),
             Command::Bench(args) => Some(&args.connection),
             Command::Cluster(args) => Some(&args.connection),
             Command::Backup(args) => args.connection(),
@@ -105,6 +109,7 @@ pub async fn run(command: Command) -> u8 {
         Command::Export(args) => transfer::export::run(args).await,
         Command::Import(args) => transfer::import::run(*args).await,
         Command::Types(args) => row_types::run(args).await,
+        Command::User(args) => user::run(args).await,
         Command::Bench(args) => bench::run(args).await,
         Command::Cluster(args) => cluster::run(args).await,
         Command::Backup(args) => backup::run(*args).await,

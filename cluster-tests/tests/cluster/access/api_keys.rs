@@ -71,3 +71,24 @@ async fn a_key_works_on_every_node_until_it_is_revoked() {
         .await;
     assert_eq!(other.sql("SELECT 1").await.status, 401);
 }
+
+#[tokio::test]
+async fn the_command_prints_a_key_and_nothing_else() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok("CREATE USER worker ROLE service").await;
+    let printed = cluster
+        .duet_ok(&["user", "key", "worker", "--label", "production"])
+        .await;
+    let worker = root.with_token("worker", printed.strip_suffix('\n').unwrap());
+    assert_eq!(
+        worker.cells("SELECT current_user").await,
+        json!([["worker"]])
+    );
+    let listed = root.get("/v1/api/auth/keys").await.body;
+    assert_eq!(listed["keys"][0]["name"], "production");
+
+    let refused = cluster.duet(&["user", "key", "nobody"]).await;
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    assert!(refused.stdout.is_empty(), "{refused:?}");
+}

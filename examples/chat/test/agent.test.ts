@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { isToolUIPart, type UIMessage } from "ai";
 import type { Client } from "duetdb";
-import { DuetChatTransport } from "duetdb/ai";
+import { DuetChatTransport, transportStatements } from "duetdb/ai";
 
 import { agent } from "../src/agent.js";
 import { echo } from "../src/echo.js";
@@ -43,8 +43,16 @@ void test("the tool runs once the user has approved it", async (t) => {
   assert.equal(await todos(), 1);
 });
 
-void test("users can run no other statements", async (t) => {
+void test("users can run the transport's statements, and no others", async (t) => {
   const account = await startDuet(t);
-  const alice = await account("alice");
+  const [alice, admin] = [await account("alice"), await account("admin", "dba")];
+  const list = "SELECT name, statement FROM system.allowed_statements ORDER BY name";
+  const allowed = async (): Promise<string[]> =>
+    (await admin.sql<{ name: string; statement: string }>(list)).rows.map(
+      ({ name, statement }) => `${name}: ${statement.replace(/\s+/g, " ")}`,
+    );
+  const migrated = await allowed();
+  await admin.sql(transportStatements(TABLES));
+  assert.deepEqual(migrated, await allowed(), "put transportStatements(TABLES) into a migration");
   await assert.rejects(alice.sql("SELECT * FROM chat.todos"), { reason: "NOT_LISTED" });
 });

@@ -18,7 +18,7 @@ const password = "only for tests";
 /** Returns a function that creates an account and logs in. The node stops after the test. */
 export async function startDuet(
   t: TestContext,
-): Promise<(user: string, role?: "user" | "service") => Promise<Client>> {
+): Promise<(user: string, role?: "user" | "service" | "dba") => Promise<Client>> {
   const data = await mkdtemp(join(tmpdir(), "duet-"));
   // The commands get no other DUET_ variables, which may describe a real cluster.
   const { PATH } = process.env;

@@ -12,20 +12,22 @@ import {
   toQuestion,
 } from "./chat/messages.js";
 import { Activity, mirror, type Snapshot, type WatchOptions } from "./chat/mirror.js";
-import { writeAnswer, type AnswerSource } from "./chat/stream.js";
+import { refusedResponses, writeAnswer, type AnswerSource } from "./chat/stream.js";
 import {
   ChatTable,
   isDerived,
   isFinal,
   isGrowing,
   isQuestion,
+  pending,
+  showsSharing,
   type MessageRow,
   type Tables,
 } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
-import { checked, FUNCTION, NUMBER } from "./options.js";
+import { checked, FLAG, FUNCTION, NUMBER } from "./options.js";
 import { approvals, responded, type Approval } from "./parts.js";
 import { notify } from "./platform.js";
 import { abortable } from "./waiting.js";
@@ -35,6 +37,7 @@ export { Decline } from "./agent/failures.js";
 export type { AgentOptions, SummaryOptions, ToolContext } from "./agent/options.js";
 export { waitForApprovals } from "./chat/approvals.js";
 export type { WatchOptions } from "./chat/mirror.js";
+export { transportStatements } from "./chat/statements.js";
 export { toMessage } from "./chat/turns.js";
 export type { MessageRow, Tables } from "./chat/table.js";
 export type { Usage } from "./parts.js";
@@ -98,6 +101,7 @@ export class DuetChatTransport implements Transport {
   /** Each answer is replayed from its start. */
   readonly resumeStreamIsReplay = true;
   readonly #timeoutSeconds: number;
+  readonly #isShared: boolean;
   /** The ids of the rows of this page's questions, by the ids that `useChat` gave them. */
   readonly #rowIds = new Map<string, string>();
   /** By the id of a question's row: true if this page is known to have its attachment as a part. */
@@ -118,18 +122,21 @@ export class DuetChatTransport implements Transport {
   /**
    * An answer fails if no worker takes its job for `timeoutSeconds`, or, where the user cannot see
    * jobs, after that time without a new token. Without the option, a chat waits for a worker.
+   * `shared` says that the messages are in a SHARED table. Otherwise only an unfinished answer
+   * tells that.
    */
   constructor(
     private readonly client: Client,
     private readonly tables: Tables,
-    options: { timeoutSeconds?: number } = {},
+    options: { timeoutSeconds?: number; shared?: boolean } = {},
   ) {
-    checked(options, { timeoutSeconds: NUMBER });
+    checked(options, { timeoutSeconds: NUMBER, shared: FLAG });
     const { timeoutSeconds = Infinity } = options;
     if (typeof timeoutSeconds !== "number" || !(timeoutSeconds > 0)) {
       throw new TypeError(`timeoutSeconds must be a positive number, not ${timeoutSeconds}`);
     }
     this.#timeoutSeconds = timeoutSeconds;
+    this.#isShared = options.shared === true;
   }
 
   /**
@@ -166,7 +173,7 @@ export class DuetChatTransport implements Transport {
     let latest: Stored | undefined;
     const load = async (): Promise<Snapshot> => {
       const stored = (latest = await this.#read(chatId, last, latest));
-      const asked = stored.questions.findLast(isQuestion);
+      const asked = this.#current(stored);
       const answer = asked && stored.answers.get(asked.id);
       const grows = asked && !asked.stopped && isGrowing(answer);
       const answered = isGrowing(answer) || answer?.error ? undefined : asked?.id;
@@ -180,6 +187,12 @@ export class DuetChatTransport implements Transport {
       closing.abort();
     });
     return () => closing.abort();
+  }
+
+  /** Returns the question that a page follows. In a shared chat, later ones wait behind it. */
+  #current({ questions, answers }: Omit<Stored, "urls">): MessageRow | undefined {
+    const [first] = this.#isShared || showsSharing(answers) ? pending(questions, answers) : [];
+    return first ?? questions.findLast(isQuestion);
   }
 
   /** Returns the stored messages, with the page's older ones and its unsent responses. */
@@ -212,7 +225,7 @@ export class DuetChatTransport implements Transport {
       const asked = messageWithFile(question, urls.get(question));
       return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
-    const asked = questions.findLast(isQuestion);
+    const asked = this.#current({ questions, answers });
     const question = asked?.id;
     const answer = answers.get(question ?? "");
     if (answer && !isFinal(answer) && !asked?.stopped) {
@@ -253,8 +266,8 @@ export class DuetChatTransport implements Transport {
       const content = await toQuestion({ ...asked, ...fields }, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
       if (earlier) {
-        const waiting = await table.waiting();
-        if (await table.cancel()) await table.markStopped(waiting);
+        const [isCancelled, stopped] = await table.cancel(await table.waiting());
+        if (isCancelled) await table.markStopped(stopped);
       }
       // A chat that disconnects now has still asked.
       await abortable(watch.ready, abortSignal).catch((error: unknown) => {
@@ -285,7 +298,8 @@ export class DuetChatTransport implements Transport {
 
   /**
    * Cancels the questions of a chat that have no final answer, and sets their column `stopped`. The
-   * `stop` of `useChat` only disconnects, as a reload does.
+   * `stop` of `useChat` only disconnects, as a reload does. Throws `PermissionDenied` if a question
+   * goes on, because this user may not stop it.
    */
   async stop(chatId: string): Promise<void> {
     // A question that is being sent has no job yet.
@@ -301,7 +315,7 @@ export class DuetChatTransport implements Transport {
   ): Promise<Chunks> {
     const question = shown && questionOf(shown.id);
     const responses = approvals(shown, "approval-responded");
-    if (question === undefined || responses.length === 0) {
+    if (!shown || question === undefined || responses.length === 0) {
       throw new TypeError(
         "the last message must be the user's, or respond to a request for approval; " +
           "tools must run in the worker",
@@ -309,14 +323,13 @@ export class DuetChatTransport implements Transport {
     }
     const [table, activity] = [this.#table(chatId), this.#activity(chatId)];
     activity.refused.clear();
-    const hasJob = await table.respond(responses).catch((error: unknown) => {
+    const unreached = await table.respond(question, responses).catch((error: unknown) => {
       // Otherwise the page would offer no way to respond again.
       for (const { id } of responses) activity.refused.add(id);
       activity.refresh();
       throw error;
     });
-    // Without a job, nothing would ever continue the answer.
-    if (!hasJob) await table.markStopped(await table.waiting());
+    if (unreached?.ui_message) return refusedResponses(shown, unreached.ui_message);
     return this.#answer(chatId, { question, messages, responses }, { shown, signal });
   }
 
@@ -327,7 +340,7 @@ export class DuetChatTransport implements Transport {
   }
 
   #table(chatId: string): ChatTable {
-    return new ChatTable(this.client, this.tables, chatId, this.#unmarked);
+    return new ChatTable(this.client, this.tables, chatId, this.#unmarked, this.#isShared);
   }
 
   /** Streams an answer from its start, or from the end of `shown`. */
@@ -345,7 +358,9 @@ export class DuetChatTransport implements Transport {
       timeoutSeconds: this.#timeoutSeconds,
       // A failure here must not cost this answer, and the next question tries again.
       prepare: () =>
-        completeAnswers(messages, table, this.#rowIds, this.#partial).catch(() => undefined),
+        completeAnswers(messages, table, this.#rowIds, this.#partial, question).catch(
+          () => undefined,
+        ),
     };
     const ended = new AbortController();
     // The chat can also disconnect after the last chunk was written, and before it has read that.

@@ -16,7 +16,7 @@ import {
   TEXT,
   USER,
 } from "./options.js";
-import type { ChatMessage } from "./parts.js";
+import { approvals, type ChatMessage } from "./parts.js";
 import { membersOf, type RaceMember, type Winner } from "./race.js";
 import type { Sender } from "./sender.js";
 import { readUntil, type Source } from "./source.js";
@@ -342,7 +342,10 @@ export class Job<R = Row> {
         answer.stream(readUntil(tokens, this.signal), options),
       );
       streaming.text = answer.whole;
-      return result;
+      if (typeof result === "string" || this.user !== undefined) return result;
+      // A page must not take a job that its user cannot reach for one that has ended.
+      const waits = approvals(result, "approval-requested").length > 0;
+      return waits ? { ...result, shared: true } : result;
     } catch (error) {
       hasFailed = true;
       throw error;

@@ -8,8 +8,10 @@ export interface ChatMessage {
   metadata?: unknown;
   /** Marks a stored answer that its job will continue. The number grows with each store. */
   unfinished?: number;
-  /** Marks an unfinished answer in a SHARED table. Only the user who has asked can see its job. */
+  /** Marks an unfinished answer in a SHARED table. Its readers may be unable to reach its job. */
   shared?: boolean;
+  /** In a stored answer of an agent, the user who has responded, by the id of the approval. */
+  decidedBy?: Record<string, string>;
   /** In a stored answer of an agent, an entry for each call of a model. */
   usage?: Usage[];
   /** In a stored question, the `body` of the request of `useChat`. */

@@ -140,7 +140,10 @@ class TokenWriter:
         text = text.removeprefix(self._repeated or "")
         self._stream.text, self._has_returned = text, True
         if self._chunks:
-            return ended(self._chunks.message) if is_cut_short else self._chunks.message
+            message = ended(self._chunks.message) if is_cut_short else self._chunks.message
+            waits = any(part.get("state") == "approval-requested" for part in message["parts"])
+            # A page must not take a job that its user cannot reach for one that has ended.
+            return message | {"shared": True} if waits and self._user is None else message
         return text
 
     def close(self) -> None:

@@ -2,13 +2,13 @@
 
 import type { ToolSet } from "ai";
 
-import { waitForApprovals } from "../chat/approvals.js";
+import { waitForResponses } from "../chat/approvals.js";
 import type { MessageRow } from "../chat/table.js";
 import { Reject } from "../errors.js";
 import { isA, tried } from "../failure.js";
 import { Job } from "../job.js";
 import { approvalOf, approvals, failed, isRunning, type ChatMessage, type Part } from "../parts.js";
-import { StoredAnswer, type Change } from "./answer.js";
+import { Stopped, StoredAnswer, type Change } from "./answer.js";
 import { Decline, refusalOf, showable, textForUser } from "./failures.js";
 import { rawInputOf, storedInputs, type StoredInputs } from "./inputs.js";
 import { library } from "./library.js";
@@ -43,13 +43,14 @@ export function chatAgent<T extends ToolSet = ToolSet, R extends MessageRow = Me
     let run: Run | undefined;
     try {
       if (!(await answer.isWanted())) return;
+      answer.columns = { ...(await valueFor(job, options.columns)) };
       const [ai, tools = {}] = [await library(), await valueFor(job, options.tools)];
       run = new Run({ ai, job, options, tools, warned }, answer);
       await run.toEnd();
     } catch (error) {
       await steps.postpone(error);
       // Before the stored steps have returned, the row may be ahead of this run.
-      if (lease.isCancelled && run) return answer.stop();
+      if ((lease.isCancelled || isA(error, Stopped)) && run) return answer.stop();
       if (isA(error, Decline)) return answer.decline(error.message || textForUser(error));
       if (await lease.isLastFailure(error)) {
         await answer.fail(tried(() => options.onError?.(error)) || textForUser(error));
@@ -117,7 +118,8 @@ class Run {
   async #takeTurn(): Promise<Change & Turn> {
     const [{ job, options }, { message: before }] = [this.context, this.answer];
     const [call, message] = await this.#callModel();
-    const isStopped = job.cancelled;
+    // Before an answer has a row, a page may not know that its cancel has missed the job.
+    const isStopped = job.cancelled || (job.user === undefined && (await this.answer.isStopped()));
     const parts = message.parts.map((part) => {
       const isOpen = isRunning(part) || part.state === "approval-requested";
       const isCut = part.state === "input-streaming" || (isOpen && (isStopped || call.cutBy));
@@ -147,12 +149,12 @@ class Run {
 
   /** Streams one turn. If the provider refuses its prompt, this tries smaller and plainer ones. */
   async #callModel(): Promise<[ModelCall, ChatMessage]> {
-    const [{ job, options }, { message }] = [this.context, this.answer];
+    const [{ job, options }, { message, columns }] = [this.context, this.answer];
     for (;;) {
       const preparation = await this.#prepared();
       const call = new ModelCall(this.context, await this.#request(preparation));
       try {
-        return [call, await job.stream(call.chunks(), options.tables.tokens, { message })];
+        return [call, await job.stream(call.chunks(), options.tables.tokens, { message, columns })];
       } catch (error) {
         const refusal = refusalOf(error);
         const next = refusal && preparation.prompt.after(refusal, message.parts);
@@ -189,12 +191,18 @@ class Run {
     const [{ job, options }, { answer }] = [this.context, this];
     await this.#runTools(turn);
     const timeoutSeconds = options.approvalTimeoutSeconds;
-    const responded = await waitForApprovals(job, answer.message, { timeoutSeconds });
-    if (!responded) return;
+    const responses = await waitForResponses(answer.message, (signal) =>
+      job.waitForSignal(signal, { timeoutSeconds }),
+    );
+    if (!responses) return;
+    const { message: responded, decidedBy } = responses;
     const parts = responded.parts.map((part) =>
       approvalOf(part)?.approved === false ? { ...part, state: "output-denied" } : part,
     );
-    await answer.step("approvals", () => answer.changeTo({ ...responded, parts }));
+    await answer.step("approvals", () => ({
+      ...answer.changeTo({ ...responded, parts }),
+      decidedBy,
+    }));
     await this.#runTools(turn);
   }
 

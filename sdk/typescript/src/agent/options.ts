@@ -17,6 +17,7 @@ import {
   TEXT,
 } from "../options.js";
 import type { Usage } from "../parts.js";
+import type { Row } from "../values.js";
 import type { Library } from "./library.js";
 
 type Call<T extends ToolSet> = Parameters<typeof streamText<T>>[0];
@@ -45,6 +46,8 @@ export type ToolContext<R = MessageRow> = {
   job: Job<R>;
   /** The same whenever this call is repeated, and different for any other call. */
   idempotencyKey: string;
+  /** The user who has approved the call, if one has. */
+  approvedBy?: string;
 };
 
 export interface SummaryOptions<R = MessageRow> {
@@ -64,6 +67,8 @@ export interface AgentOptions<T extends ToolSet = ToolSet, R = MessageRow> {
   instructions?: PerJob<Call<ToolSet>["instructions"], R>;
   /** Further options of `streamText`, such as `temperature`. */
   settings?: PerJob<Settings, R>;
+  /** The values of further columns in the rows of the answer and of its tokens. */
+  columns?: PerJob<Row, R>;
   /** The most calls of the model for one question. Default: 10. */
   maxTurns?: number;
   /** The most earlier messages that the model gets. Default: 20. */
@@ -117,6 +122,7 @@ export function checkedOptions(given: AgentOptions): Options {
       toolApproval: dynamic,
       instructions: ANY,
       settings: dynamic,
+      columns: either(RECORD, FUNCTION),
       maxTurns: COUNT,
       historyMessages: COUNT,
       historyCharacters: COUNT,

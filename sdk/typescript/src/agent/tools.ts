@@ -5,9 +5,9 @@ import type { FlexibleSchema, ModelMessage, Tool } from "ai";
 import { DuetError, Reject } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
-import { defined, failed, type Part } from "../parts.js";
+import { approvalOf, defined, failed, type Part } from "../parts.js";
 import { jsonWithBytes, repaired } from "../values.js";
-import type { StoredAnswer } from "./answer.js";
+import { Stopped, type StoredAnswer } from "./answer.js";
 import { causesOf, isVerdict } from "./failures.js";
 import { wellFormed } from "./model.js";
 import type { Context, Settings } from "./options.js";
@@ -54,9 +54,11 @@ export async function runTool(
   try {
     await answer.step(name, async () => {
       const settings = await call.settings();
+      if (await answer.isStopped()) throw new Stopped();
       context.job.signal.throwIfAborted();
       hasBegun = true;
-      const result = await execute(context, part, call, settings);
+      const approvedBy = answer.message.decidedBy?.[approvalOf(part)?.id ?? ""];
+      const result = await execute(context, part, { ...call, approvedBy }, settings);
       hasReturned = true;
       const output = wellFormed(result, jsonWithBytes);
       return { changed: { [call.at]: { ...part, state: "output-available", output } } };
@@ -90,7 +92,7 @@ function endsAttempt(error: unknown): boolean {
 async function execute(
   context: Context,
   part: Part,
-  { idempotencyKey, rawInput }: ToolCall,
+  { idempotencyKey, rawInput, approvedBy }: ToolCall & { approvedBy?: string },
   settings: ToolSettings,
 ): Promise<unknown> {
   const [{ job, tools }, { toolName, toolCallId }] = [context, callOf(part)];
@@ -101,7 +103,7 @@ async function execute(
     const refine = settings.experimental_refineToolInput?.[toolName] ?? ((it: unknown) => it);
     input = await refine(await parsed(context, tool.inputSchema, structuredClone(rawInput)));
   }
-  const own = { job, idempotencyKey };
+  const own = defined({ job, idempotencyKey, approvedBy });
   const given = (settings.toolsContext as Record<string, object> | undefined)?.[toolName];
   // A schema may describe only the given fields, or the agent's too.
   const checked = await parsed(context, tool.contextSchema, given).catch(

@@ -147,13 +147,15 @@ export async function toQuestion(
 /**
  * Puts the stored answers in the place of unfinished ones, before the last question. A stream can
  * write only one message, so this changes the chat's own list, which `useChat` shows with the next
- * chunk. `partial` has the questions whose final answers the chat may lack.
+ * chunk. `partial` has the questions whose final answers the chat may lack. The answer to the
+ * question `streamed` is left to its stream.
  */
 export async function completeAnswers(
   messages: UIMessage[],
   table: ChatTable,
   rowIds: ReadonlyMap<string, string>,
   partial: Set<string>,
+  streamed: string,
 ): Promise<void> {
   const end = messages.findLastIndex(({ role }) => role === "user");
   const start = Math.max(0, end - COMPLETED_MESSAGES);
@@ -177,7 +179,7 @@ export async function completeAnswers(
   await table.addFailures(open, answers);
   for (const { asked, question } of gaps) {
     const row = answers.get(question);
-    if (!row) continue;
+    if (!row || question === streamed) continue;
     const stored = open.find(({ id }) => id === question);
     const whole = messageWithFile(row, undefined, stored);
     if (!messages.includes(asked)) continue;

@@ -14,7 +14,7 @@ import {
 } from "../parts.js";
 import { abortable } from "../waiting.js";
 import { ChunkWriter } from "./chunks.js";
-import { JOB_FAILED, JOB_GONE } from "./jobs.js";
+import { JOB_FAILED, JOB_GONE, RESPONSE_UNREACHED } from "./jobs.js";
 import { answerId, concluded } from "./messages.js";
 import { Silence } from "./silence.js";
 import { failedAnswer, isFinal, needsOwnJob, runsTool, type MessageRow } from "./table.js";
@@ -86,6 +86,22 @@ export async function writeAnswer(
     output.close();
     return now.answer;
   }
+}
+
+/** Returns a stream that takes the responses in `shown` back, and ends with an error. */
+export function refusedResponses(
+  shown: ChatMessage,
+  stored: ChatMessage,
+): ReadableStream<UIMessageChunk> {
+  return new ReadableStream({
+    start(output) {
+      const send = (chunk: Part): void => output.enqueue({ ...chunk } as UIMessageChunk);
+      send({ type: "start", messageId: shown.id });
+      new ChunkWriter(send, shown).show(stored);
+      send({ type: "error", errorText: RESPONSE_UNREACHED });
+      output.close();
+    },
+  });
 }
 
 function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progress): View {

@@ -6,12 +6,12 @@
 
 import { streamed, type TokenRow } from "../answers.js";
 import type { Client, JobStatus } from "../client.js";
-import { DuetError } from "../errors.js";
+import { DuetError, PermissionDenied } from "../errors.js";
 import { approvals, EMPTY, isRunning, type Approval, type ChatMessage } from "../parts.js";
 import { literal, parts, qualified } from "../sql.js";
 import { json, type FileCell } from "../values.js";
 import { pause } from "../waiting.js";
-import { JOB_FAILED, JOB_GONE, standingOf } from "./jobs.js";
+import { cancelledOf, JOB_FAILED, JOB_GONE, standingOf } from "./jobs.js";
 
 export interface MessageRow {
   id: string;
@@ -80,6 +80,28 @@ export function isQuestion({ reply_to, author }: MessageRow): boolean {
   return reply_to === null && author !== "agent" && author !== "assistant";
 }
 
+/** Returns true if an answer that is not final shows that other users share its chat. */
+export function showsSharing(answers: ReadonlyMap<string, MessageRow>): boolean {
+  return [...answers.values()].some((row) => row.ui_message?.shared === true && !isFinal(row));
+}
+
+/** Returns the questions that can still have jobs, which run in the order of their questions. */
+export function pending(
+  rows: MessageRow[],
+  answers: ReadonlyMap<string, MessageRow>,
+): MessageRow[] {
+  const questions = rows.filter(isQuestion);
+  const begun = questions.findLastIndex(({ id }) => answers.has(id));
+  return questions
+    .slice(Math.max(begun, 0))
+    .filter(({ id, stopped }) => !stopped && !isFinal(answers.get(id)));
+}
+
+/** Returns the topic of a chat's questions. */
+export function topicOf({ topic, messages }: Tables): string {
+  return topic ?? parts(messages).with(-1, "questions").join(".");
+}
+
 /** The answers whose errors come from their jobs, and are not stored. A redrive takes them back. */
 const derived = new WeakSet<MessageRow>();
 
@@ -109,6 +131,9 @@ const ORDERED_ROWS_MAX = 10_000;
 const RECENT_QUESTIONS = 8;
 /** The time for which `stop` waits for a rate limit to admit its marks. Then it throws. */
 const LIMITED_MAX_SECONDS = 10;
+/** The number of looks for the effect of a response, and the time between them. */
+const RESPONSE_LOOKS = 12;
+const RESPONSE_PAUSE_SECONDS = 0.25;
 
 /** The stored messages of one chat, and the jobs that answer them. */
 export class ChatTable {
@@ -124,10 +149,12 @@ export class ChatTable {
     readonly chatId: string,
     /** The cancelled questions whose marks have failed. They are read as stopped. */
     private readonly unmarked: Set<string>,
+    /** True if the chat is known to have jobs that this user may be unable to reach. */
+    public isShared: boolean,
   ) {
     this.name = tables.messages;
     this.#table = qualified(this.name);
-    this.#topic = tables.topic ?? parts(this.name).with(-1, "questions").join(".");
+    this.#topic = topicOf(tables);
   }
 
   /** Returns all rows that answer nothing in order, or the last ones, and their answers. */
@@ -138,6 +165,7 @@ export class ChatTable {
     const questions = rows.filter((row) => row.reply_to === null);
     const answers =
       last === undefined ? byQuestion(rows) : await this.answers(questions.map(({ id }) => id));
+    this.isShared ||= showsSharing(answers);
     await this.addFailures(questions, answers);
     return [questions, answers];
   }
@@ -192,8 +220,8 @@ export class ChatTable {
     return byQuestion((await this.#select(sql)).reverse());
   }
 
-  /** Sends responses to the job that waits for them. Returns false if the chat has no job. */
-  async respond(responses: Approval[]): Promise<boolean> {
+  /** Sends responses to the job that waits for them. Returns false if one reaches no job. */
+  async #signal(responses: Approval[]): Promise<boolean> {
     const [{ client, chatId }, options] = [this, await this.#ownJobs()];
     for (const { id, approved, reason } of responses) {
       const [name, value] = [approvalSignal(id), { approved, reason }];
@@ -202,52 +230,114 @@ export class ChatTable {
     return true;
   }
 
-  /** Denies the approvals for which an answer waits, and so lets the next question have its turn. */
-  async deny(answer: MessageRow): Promise<void> {
+  /** Sends the user's responses. Returns the answer if it still waits, and has not got them. */
+  async respond(question: string, responses: Approval[]): Promise<MessageRow | undefined> {
+    const hasJob = await this.#signal(responses);
+    const [answer] = (await this.answers([question], 1)).values();
+    if (this.isShared || answer?.ui_message?.shared) {
+      return this.#unreached(question, responses, hasJob);
+    }
+    // Without a job, nothing would ever continue the answer.
+    if (!hasJob) await this.markStopped(await this.waiting());
+  }
+
+  /** A signal that may not reach the job of a question goes to a later job of its sender. */
+  async #unreached(
+    question: string,
+    responses: Approval[],
+    hasJob: boolean,
+  ): Promise<MessageRow | undefined> {
+    for (let looks = 1; ; looks += 1) {
+      const standing = hasJob ? standingOf(await this.jobs(), question) : "gone";
+      const [questions, answers] = await this.#untilAnswered();
+      const [open, answer] = [pending(questions, answers), answers.get(question)];
+      const isAwaited = ({ id }: Approval): boolean => responses.some((each) => each.id === id);
+      if (open[0]?.id !== question || !answer || !awaited(answer).some(isAwaited)) return;
+      if (!hasJob) return answer;
+      if (open.length === 1 || standing === "queued" || standing === "behind") return;
+      if (looks === RESPONSE_LOOKS) return standing === "running" ? undefined : answer;
+      await pause(RESPONSE_PAUSE_SECONDS);
+    }
+  }
+
+  /**
+   * Denies the approvals for which an answer waits, and so lets the next question have its turn.
+   * In a shared chat, a page that only watches that question must not decide in its user's name.
+   */
+  async deny(answer: MessageRow, hasAsked: boolean): Promise<void> {
+    if (!hasAsked && (this.isShared || answer.ui_message?.shared)) return;
     const reason = "The user has sent another message instead.";
     const denials = awaited(answer).map(({ id }) => ({ id, approved: false, reason }));
-    if (denials.length > 0) await this.respond(denials);
+    if (denials.length > 0) await this.#signal(denials);
   }
 
   /** Calls `deny` for the answers to the last questions before this one. */
-  async denyBefore(question: string): Promise<void> {
+  async denyBefore(question: string, hasAsked: boolean): Promise<void> {
     if (!this.hasMessages) return;
     const latest = await this.lastQuestions();
     // The column `stopped` does not prove that a job has been cancelled.
     const ids = latest.map(({ id }) => id).filter((id) => id < question);
-    for (const answer of (await this.answers(ids)).values()) await this.deny(answer);
+    for (const answer of (await this.answers(ids)).values()) await this.deny(answer, hasAsked);
   }
 
-  /** Cancels the jobs of the chat. Returns false if it has reached none. */
-  async cancel(): Promise<boolean> {
+  /**
+   * Cancels the jobs of the chat. Returns whether it has reached any, and those of the `waiting`
+   * questions that can be marked as stopped.
+   */
+  async cancel(waiting: string[]): Promise<[boolean, string[]]> {
+    const before = this.isShared ? await this.jobs() : undefined;
+    const count = await this.#cancel();
+    // Without CANCEL, the mark is the only way to stop a worker.
+    if (!this.isShared || count === undefined) return [Boolean(count), waiting];
+    // A failure here must not prevent the marks.
+    const after = count > 0 ? await this.jobs().catch(() => undefined) : before;
+    const reached = cancelledOf(waiting, count, before, after);
+    return [count > 0, waiting.filter((id) => reached.includes(id) || this.unmarked.has(id))];
+  }
+
+  /** Returns the number of cancelled jobs, or nothing if the chat cannot use CANCEL. */
+  async #cancel(): Promise<number | undefined> {
     const hasOptedIn = this.hasMessages || this.tables.topic !== undefined;
     const options = hasOptedIn ? await this.#ownJobs() : {};
     try {
       // A higher role needs no `user_signals`, so an older schema would not refuse its cancel.
-      if (!hasOptedIn && (await this.#role()) !== "user") return false;
-      return (await this.client.cancel(this.#topic, this.chatId, options)) > 0;
+      if (!hasOptedIn && (await this.#role()) !== "user") return undefined;
+      return await this.client.cancel(this.#topic, this.chatId, options);
     } catch (error) {
       // The default topic may be missing or closed to users, or the node may lack CANCEL.
-      if (isRefusal(error) && this.tables.topic === undefined) return false;
+      if (isRefusal(error) && this.tables.topic === undefined) return undefined;
       throw error;
     }
   }
 
-  /** Cancels the jobs of the chat, and marks their questions. */
+  /** Cancels the jobs of the chat, and marks their questions. Throws if it may not stop one. */
   async stop(): Promise<void> {
     // After the cancel, its worker may have answered, and a new question may have a job.
     const waiting = await this.waiting();
     // A failure here must not prevent the stop.
     const unapproved = await this.#unapproved(waiting).catch(() => undefined);
     // In this order, a chat never looks stopped while a job still holds up its next question.
-    const isCancelled = await this.cancel();
+    const [isCancelled, stopped] = await this.cancel(waiting);
+    const isUnapproved = isCancelled && unapproved !== undefined && stopped.includes(unapproved);
+    const marked = await this.#mark(stopped, isCancelled, isUnapproved ? unapproved : undefined);
+    if (marked === waiting.length) return;
+    if (pending(...(await this.#untilAnswered())).some(({ id }) => waiting.includes(id))) {
+      throw new PermissionDenied("you may not stop this answer", "PERMISSION_DENIED");
+    }
+  }
+
+  /** Returns the number of questions that it has marked as stopped. */
+  async #mark(ids: string[], isCancelled: boolean, unapproved?: string): Promise<number> {
+    // No worker will answer these, so their streams must end without the marks too.
+    const remember = (): void => ids.forEach((id) => isCancelled && this.unmarked.add(id));
     for (let waited = 0; ;) {
       try {
-        if (isCancelled && unapproved) await this.#markUnapproved(unapproved);
-        return await this.markStopped(waiting);
+        if (unapproved) await this.#markUnapproved(unapproved);
+        const marked = await this.markStopped(ids);
+        if (marked < ids.length) remember();
+        return marked;
       } catch (error) {
-        // No worker will answer these, so their streams must end without the marks too.
-        if (isCancelled) for (const id of waiting) this.unmarked.add(id);
+        remember();
         if (!(error instanceof DuetError) || error.code !== "RATE_LIMIT_EXCEEDED") throw error;
         const seconds = error.retryAfter ?? 1;
         waited += seconds;
@@ -258,9 +348,10 @@ export class ChatTable {
     }
   }
 
-  async markStopped(ids: string[]): Promise<void> {
-    if (ids.length === 0) return;
-    await this.client.sql(`UPDATE ${this.#table} SET stopped = true WHERE id IN (${list(ids)})`);
+  async markStopped(ids: string[]): Promise<number> {
+    if (ids.length === 0) return 0;
+    const sql = `UPDATE ${this.#table} SET stopped = true WHERE id IN (${list(ids)})`;
+    return (await this.client.sql(sql)).rowCount;
   }
 
   /** Inserts a question, which replaces `earlier` and the messages after it. Returns its id. */
@@ -292,10 +383,17 @@ export class ChatTable {
 
   /** Returns the ids of the questions at the end of the chat that have no final answer. */
   async waiting(): Promise<string[]> {
+    const [questions, answers] = await this.#untilAnswered();
+    const open = questions.filter((row) => isQuestion(row) && !isFinal(answers.get(row.id)));
+    return open.map(({ id }) => id);
+  }
+
+  /** Returns the last exchanges, back to one with a final answer. */
+  async #untilAnswered(): Promise<[MessageRow[], Map<string, MessageRow>]> {
     for (let count = RECENT_QUESTIONS; ; count *= 2) {
       const [questions, answers] = await this.exchanges(count);
       const open = questions.filter(({ id }) => !isFinal(answers.get(id)));
-      if (open.length < count) return open.filter(isQuestion).map(({ id }) => id);
+      if (open.length < count) return [questions, answers];
     }
   }
 

@@ -61,7 +61,7 @@ export class ChatWatch {
       report(now);
       if (isFinal(now.answer)) return;
       const isQueued = !now.answer && !now.stopped;
-      if (hasGap && isQueued) await table.denyBefore(question);
+      if (hasGap && isQueued) await table.denyBefore(question, isNew);
       const change = await this.#next();
       hasGap = change.kind === "reset";
       if (change.kind === "reset") {
@@ -75,7 +75,7 @@ export class ChatWatch {
         } else if (kind !== "delete" && row.reply_to === question) {
           now = { ...now, answer: row };
         } else if (kind !== "delete" && isQueued && row.chat_id === table.chatId) {
-          if (row.reply_to !== null && row.reply_to < question) await table.deny(row);
+          if (row.reply_to !== null && row.reply_to < question) await table.deny(row, isNew);
         }
       }
     }

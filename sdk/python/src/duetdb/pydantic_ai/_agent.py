@@ -3,7 +3,7 @@
 import logging
 import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Any
+from typing import Any, TypeAlias
 
 from pydantic_ai import DeferredToolRequests
 from pydantic_ai.agent import AbstractAgent
@@ -23,6 +23,8 @@ from ._tools import ToolSteps
 from ._usage import Usage
 
 log = logging.getLogger("duetdb")
+
+Columns: TypeAlias = Mapping[str, object]
 
 # The most turns and earlier messages that the options can ask for.
 _COUNT_MAX = 1000
@@ -45,6 +47,7 @@ def chat_agent(
     on_usage: Callable[[Usage, AsyncJob], object] | None = None,
     summarize: Summarize | bool = False,
     dead_letter_on_schema_error: bool = False,
+    columns: Columns | Callable[[AsyncJob], Columns | Awaitable[Columns]] | None = None,
 ) -> Callable[[AsyncJob], Awaitable[None]]:
     """Returns a handler for `AsyncClient.worker` that answers each question with the agent.
 
@@ -52,12 +55,15 @@ def chat_agent(
     `on_error` returns the text that the user sees when a tool or the last attempt has failed.
     `before_model` runs before each call of a model that is not replayed, and can be async.
     `on_usage` gets the tokens of each call of a model, and can be async. Its writes commit once.
+    `columns` has the values of further columns in answers and tokens, or returns them for a job.
     """
     if not (isinstance(agent, AbstractAgent) or callable(agent)):
         raise TypeError(f"agent must be an Agent or a function, not {type(agent).__name__}")
     functions = (deps, on_error, before_model)
     if not (all(map(callable, functions)) and (on_usage is None or callable(on_usage))):
         raise TypeError("deps, on_error, before_model and on_usage must be functions")
+    if not (columns is None or callable(columns) or isinstance(columns, Mapping)):
+        raise TypeError(f"columns must be a dict or a function, not {type(columns).__name__}")
     names = tables if isinstance(tables, Mapping) else {}
     if not all(isinstance(names.get(each), str) for each in ("messages", "tokens")):
         raise TypeError("tables must be a dict with the names of `messages` and `tokens`")
@@ -84,6 +90,7 @@ def chat_agent(
 
     async def respond(answer: Answer) -> None:
         job, history = answer.job, History(answer.job, tables["messages"])
+        answer.columns = dict((await awaited(columns(job)) if callable(columns) else columns) or {})
         chosen = agent if isinstance(agent, AbstractAgent) else await awaited(agent(job))
         warn(chosen)
         dependencies = await awaited(deps(job))

@@ -2,13 +2,14 @@
 
 import inspect
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NotRequired, TypedDict
 
+from .._errors import Cancelled
 from .._job import AsyncJob
 from .._json import join_surrogates
 from .._parts import ChatMessage, MessageBuilder, Part, empty_message, ended, text_of
-from .._sql import Statement, qualified, statement
+from .._sql import Statement, identifier, qualified, statement
 from ._output import without_draft
 from ._usage import Usage
 
@@ -16,13 +17,14 @@ log = logging.getLogger("duetdb")
 
 # The id follows from the question, so there is one answer. A deleted question gets none.
 _REPLY = """
-    INSERT INTO {table} (id, chat_id, author, reply_to, body, ui_message, stopped)
-    SELECT id || '-answer', chat_id, 'agent', id, $2, $3::json, $4 FROM {table} WHERE id = $1
+    INSERT INTO {table} (id, chat_id, author, reply_to, body, ui_message, stopped{names})
+    SELECT id || '-answer', chat_id, 'agent', id, $2, $3::json, $4{values}
+    FROM {table} WHERE id = $1
     ON CONFLICT (id) DO UPDATE SET body = excluded.body, ui_message = excluded.ui_message,
       stopped = excluded.stopped, error = NULL"""
 _FAILURE = """
-    INSERT INTO {table} (id, chat_id, author, reply_to, body, error)
-    SELECT id || '-answer', chat_id, 'agent', id, '', $2 FROM {table} WHERE id = $1
+    INSERT INTO {table} (id, chat_id, author, reply_to, body, error{names})
+    SELECT id || '-answer', chat_id, 'agent', id, '', $2{values} FROM {table} WHERE id = $1
     ON CONFLICT (id) DO UPDATE SET error = excluded.error"""
 
 
@@ -33,6 +35,10 @@ class Tables(TypedDict):
     tokens: str
     #: For `summarize=True`.
     summaries: NotRequired[str]
+
+
+class Stopped(Cancelled):
+    """Ends a job that no cancel has reached, but whose question is marked as stopped."""
 
 
 class Answer:
@@ -48,6 +54,9 @@ class Answer:
         self.job = job
         self.tables = tables
         self.message = empty_message()
+        #: The values of further columns, which the tokens get too.
+        self.columns: Mapping[str, object] = {}
+        self._was_stopped = False
         #: The finish reason of the latest turn, if that was cut off.
         self.cut_by: str | None = None
         #: True if the stored row has a draft that the agent has refused since.
@@ -65,10 +74,21 @@ class Answer:
         asked = next((row for row in rows if row["id"] == question), None)
         if asked is None:
             return False
+        self._was_stopped = bool(asked["stopped"])
         for row in rows:
             if row["reply_to"] == question and not row["error"]:
                 return not row["stopped"] and "unfinished" in (row["ui_message"] or {})
         return not asked["stopped"]
+
+    async def is_stopped(self) -> bool:
+        """True if the question is marked as stopped now."""
+        sql = f"SELECT 1 FROM {qualified(self.tables['messages'])} WHERE id = $1 AND stopped"
+        return bool(await self.job.query(sql, [self.job.row["id"]]))
+
+    def check_stop(self) -> None:
+        """Begins a new step. Raises Stopped if the question was stopped before this run."""
+        if self._was_stopped:
+            raise Stopped
 
     def continued(self, chunks: Iterable[Part]) -> ChatMessage:
         """Returns a copy of the message with these chunks."""
@@ -85,6 +105,7 @@ class Answer:
         """Adds chunks to the message, and stores it in a step with this result."""
 
         def store() -> object:
+            self.check_stop()
             self.write(message)
             return result
 
@@ -141,6 +162,7 @@ class Answer:
             log.exception("on_usage has failed for a stopped answer")
         message = ended(self.message)
         message.pop("unfinished", None)
+        message.pop("shared", None)
         # Only the last turn sets it, because no chunk takes metadata back from a page.
         if self.cut_by and not is_stopped:
             message["metadata"] = {"finishReason": self.cut_by}
@@ -153,9 +175,13 @@ class Answer:
         await self.job._lease.write(self._statement(_FAILURE, join_surrogates(text)))
 
     def _statement(self, sql: str, text: str, *params: object) -> Statement:
-        sql = sql.format(table=qualified(self.tables["messages"]))
-        values = [self.job.row["id"], text.replace("\0", "\ufffd"), *params]
-        return statement(sql, values, self.job.user)
+        own = [self.job.row["id"], text.replace("\0", "\ufffd"), *params]
+        sql = sql.format(
+            table=qualified(self.tables["messages"]),
+            names="".join(f", {identifier(name)}" for name in self.columns),
+            values="".join(f", ${len(own) + at + 1}" for at in range(len(self.columns))),
+        )
+        return statement(sql, [*own, *self.columns.values()], self.job.user)
 
 
 async def awaited(value: object) -> Any:

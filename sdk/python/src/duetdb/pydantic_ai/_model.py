@@ -112,12 +112,16 @@ class ModelSteps:
 
     async def _stream(self, open_stream: OpenStream) -> dict[str, Any]:
         answer, job = self._answer, self._answer.job
+        answer.check_stop()
         await answer.announce_call()
         async with aclosing(self._chunks(open_stream)) as chunks:
-            streamed = await job.stream(chunks, answer.tables["tokens"], message=answer.message)
-        if job.cancelled and not self._outcome:
+            into, columns = answer.tables["tokens"], answer.columns
+            streamed = await job.stream(chunks, into, columns=columns, message=answer.message)
+        # Before an answer has a row, a page may not know that its cancel has missed the job.
+        is_marked = job.user is None and not job.cancelled and await answer.is_stopped()
+        if is_marked or (job.cancelled and not self._outcome):
             answer.message = streamed
-            answer.count_at_finish(self._usage(is_stopped=True))
+            answer.count_at_finish(self._usage(is_stopped=not self._outcome))
             raise Cancelled("the job was cancelled within a call of the model")
         outcome: dict[str, Any] = self._outcome | {
             "id": uuid4().hex,

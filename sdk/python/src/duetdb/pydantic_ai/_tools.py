@@ -41,7 +41,7 @@ from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
 from .._steps import RESULT_MAX_BYTES, Step
 from .._writes import Writes
-from ._answer import Answer, revised
+from ._answer import Answer, Stopped, revised
 from ._failures import Decline
 from ._history import denial
 from ._usage import reported
@@ -72,6 +72,8 @@ class ToolCall:
     job: AsyncJob
     #: It is the same whenever this call runs again, and no other call has it.
     idempotency_key: str
+    #: The user who has approved the call, if one has.
+    approved_by: str | None = None
 
 
 _current: ContextVar[ToolCall] = ContextVar("duetdb tool call")
@@ -223,9 +225,12 @@ class ToolSteps:
             raise Reject("a hook of the agent must decide all deferred calls of a turn, or none")
         # With numbered names, a job whose code has changed could take this turn for another.
         await answer.add(f"ask:{self._turn_id}", requests, list(ids))
-        responses = []
+        responses, requested = [], answer.message
         received = await asyncio.gather(*map(self._response, ids.values()))
-        for call_id, response in zip(ids, received, strict=True):
+        decided_by = dict(requested.get("decidedBy", {}))
+        for call_id, (response, sender) in zip(ids, received, strict=True):
+            if sender is not None:
+                decided_by[ids[call_id]] = sender
             responses.append({"type": "tool-approval-response", "toolCallId": call_id} | response)
             denied = ToolDenied(denial(response.get("reason")))
             self._decisions[call_id] = True if response["approved"] else denied
@@ -233,22 +238,32 @@ class ToolSteps:
                 responses.append({"type": "tool-output-denied", "toolCallId": call_id})
         # After a stop at this point, an approved call must not be shown as denied.
         answer.message = answer.continued(responses)
-        await answer.add(f"approvals:{self._turn_id}", [])
-
-    async def _response(self, approval_id: str) -> Part:
-        job = self._answer.job
+        if decided_by:
+            answer.message["decidedBy"] = decided_by
         try:
-            value = await job.wait_for(f"approval:{approval_id}", self._approval_seconds)
+            await answer.add(f"approvals:{self._turn_id}", [])
+        except Stopped:
+            # The stop came first, so the responses do not count.
+            answer.message = requested
+            raise
+
+    async def _response(self, approval_id: str) -> tuple[Part, str | None]:
+        """Returns the response and its sender, which a timeout lacks."""
+        job, name = self._answer.job, f"approval:{approval_id}"
+        try:
+            value, sender = await job.wait_for_signal(name, self._approval_seconds)
         except WaitTimeout:
-            value = {"reason": "The user has not responded in time."}
+            return {"approved": False, "reason": "The user has not responded in time."}, None
         # A user can send any value, so take nothing else from it.
         fields = value if isinstance(value, dict) else {}
         response: Part = {"approved": fields.get("approved") is True}
         if isinstance(reason := fields.get("reason"), str):
             response["reason"] = _short(reason)
-        return response
+        return response, sender
 
     async def _run(self, step: Step, call: ToolCallPart, execute: Execute) -> Any:
+        if await self._answer.is_stopped():
+            raise Stopped
         before = copy(self._usage)
         outcome = await self._outcome(call, execute)
         used = {
@@ -265,7 +280,8 @@ class ToolSteps:
 
     async def _outcome(self, call: ToolCallPart, execute: Execute) -> Outcome:
         job = self._answer.job
-        outside = _current.set(ToolCall(job, self._secret("idempotency", call)))
+        approver = self._answer.message.get("decidedBy", {}).get(self._secret("approval", call))
+        outside = _current.set(ToolCall(job, self._secret("idempotency", call), approver))
         try:
             return _success(call, await execute())
         except SkipToolExecution as skip:

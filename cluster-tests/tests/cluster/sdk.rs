@@ -129,6 +129,17 @@ async fn agents_satisfy_strict_providers() {
 }
 
 #[tokio::test]
+async fn the_guide_for_teams() {
+    run_with_cluster(node_with(&["sdk/guides/teams.test.js".into()], &[])).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn the_guide_for_teams_in_a_browser() {
+    run_with_cluster(node_with(&["sdk/guides/teams-browser.test.js".into()], &[])).await;
+}
+
+#[tokio::test]
 #[ignore = "needs llama.cpp and a model"]
 async fn agents_answer_with_a_real_model() {
     let tests = node_with(&["sdk/providers/real-model.test.js".into()], &[]);

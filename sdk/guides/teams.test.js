@@ -1,0 +1,104 @@
+// The support desk of docs/teams.md, with the objects behind `useChat` as its pages.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+
+import { Chat } from "@ai-sdk/react";
+import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai";
+import { DuetChatTransport } from "duetdb/ai";
+
+import { outline, respond } from "../behaviours/typescript/agents.js";
+import { until } from "../typescript/test/harness.js";
+import { startDesk } from "./teams.js";
+
+const { root, ann, mia, zoe, worker, receive, refunds } = await startDesk();
+const running = worker.run({ signals: false });
+after(() => (worker.stop(), worker.stop(), running));
+
+async function open(db, id) {
+  const tables = { messages: "desk.messages", tokens: "desk.tokens" };
+  const transport = new DuetChatTransport(db, tables, { shared: true });
+  const messages = await transport.history(id);
+  const chat = new Chat({ id, transport, messages, sendAutomaticallyWhen });
+  return Object.assign(chat, { cancel: () => transport.stop(id) });
+}
+
+async function asked(db, id, text) {
+  const chat = await open(db, id);
+  await chat.sendMessage({ text });
+  return chat;
+}
+
+async function assertCannotDecide(chat) {
+  await respond(chat, true);
+  assert.deepEqual([outline(chat), chat.status], [["approval-requested"], "error"]);
+}
+
+const jobs = (db, key, user) => db.jobs("desk.questions", key, { user });
+
+test("a manager approves the refund of a colleague, who cannot", async () => {
+  await assertCannotDecide(await asked(ann, "acme/1", "Refund 1"));
+  const chat = await open(mia, "acme/1");
+  await respond(chat, true);
+  assert.deepEqual(outline(chat), ["output-available", "Result: approved by mia"]);
+  assert.deepEqual(await refunds(1), [["acme", "ann", "mia"]]);
+});
+
+test("a manager cannot approve her own refund, and a colleague can stop it", async () => {
+  await assertCannotDecide(await asked(mia, "acme/2", "Refund 2"));
+  await (await open(ann, "acme/2")).cancel();
+  const chat = await open(mia, "acme/2");
+  assert.deepEqual([outline(chat), chat.lastMessage.metadata.stopped], [["output-denied"], true]);
+  await until(async () => (await jobs(mia, "acme/2", "mia")).length === 0);
+  assert.deepEqual(await refunds(2), []);
+});
+
+test("another company cannot see, stop or approve a job", async () => {
+  const { id } = (await asked(ann, "acme/3", "Refund 3")).lastMessage.parts.at(-1).approval;
+  const [key, own] = [["desk.questions", "acme/3"], { user: "zoe" }];
+  assert.deepEqual([(await open(zoe, "acme/3")).messages, await zoe.jobs(...key, own)], [[], []]);
+  assert.equal(await zoe.signal(...key, `approval:${id}`, { approved: true }, own), 0);
+  assert.equal(await zoe.cancel(...key, own), 0);
+  assert.equal((await asked(zoe, "acme/3", "Hi")).error.name, "PermissionDenied");
+  for (const table of ["messages", "tokens", "deciders"]) {
+    const first = async (db) => {
+      for await (const { kind } of db.follow(`desk.${table}`)) return kind;
+    };
+    assert.equal(await first(zoe), "ready", table);
+  }
+  for (const table of ["refunds", "usage"]) {
+    await assert.rejects(zoe.follow(`desk.${table}`).next(), { name: "PermissionDenied" });
+  }
+  await assert.rejects(zoe.sql("SELECT * FROM desk.messages"), { reason: "NOT_LISTED" });
+  assert.equal((await jobs(mia, "acme/3", "mia")).length, 1);
+});
+
+test("a manager who has lost her role cannot approve", async (t) => {
+  await asked(ann, "acme/4", "Refund 4");
+  const become = (role) => root.sql("UPDATE desk.members SET role = $1 WHERE who = 'mia'", [role]);
+  t.after(() => become("manager"));
+  await become("staff");
+  await assertCannotDecide(await open(mia, "acme/4"));
+});
+
+test("a mail that arrives twice waits once behind an approval", async () => {
+  await asked(ann, "acme/5", "Refund 5");
+  const mail = { deliveryId: "d1", thread: "5", text: "Any news?" };
+  await Promise.all([receive("acme", mail), receive("acme", mail)]);
+  assert.equal((await jobs(mia, "acme/5", "mia")).length, 2);
+  await respond(await open(mia, "acme/5"), true);
+  await until(async () => (await jobs(mia, "acme/5", "mia")).length === 0);
+  const chat = await open(ann, "acme/5");
+  assert.deepEqual([chat.messages.length, outline(chat)], [4, ["Hello"]]);
+  assert.deepEqual(await refunds(5), [["acme", "ann", "mia"]]);
+});
+
+test("the monthly cap ends the answers of one company", async () => {
+  assert.deepEqual(outline(await asked(zoe, "zenith/1", "Hi")), ["Hello"]);
+  const sql = "UPDATE desk.usage SET tokens = 999999 WHERE company = 'zenith' AND tokens = 107";
+  assert.equal((await root.sql(sql)).rowCount, 1);
+  assert.deepEqual(outline(await asked(zoe, "zenith/1", "Hi")), ["Hello"]);
+  const { error } = await asked(zoe, "zenith/1", "Hi");
+  assert.equal(error.message, "Your company has used this month's tokens.");
+  assert.deepEqual(outline(await asked(ann, "acme/6", "Hi")), ["Hello"]);
+});

@@ -102,3 +102,24 @@ test("the monthly cap ends the answers of one company", async () => {
   assert.equal(error.message, "Your company has used this month's tokens.");
   assert.deepEqual(outline(await asked(ann, "acme/6", "Hi")), ["Hello"]);
 });
+
+test("the rights to see and to stop a job need not agree", async () => {
+  await asked(mia, "acme/7", "Refund 7");
+  await receive("acme", { deliveryId: "d2", thread: "7", text: "Any news?" });
+  async function marks() {
+    const sql = `SELECT stopped FROM desk.messages
+                 WHERE chat_id = 'acme/7' AND author = 'user' ORDER BY id`;
+    return (await root.sql(sql)).rows.map(({ stopped }) => stopped);
+  }
+  await root.sql("DROP POLICY stops ON TOPIC desk.questions");
+  const chat = await open(ann, "acme/7");
+  const sending = chat.sendMessage({ text: "Hi" });
+  await until(async () => (await marks()).length === 3);
+  await assert.rejects(chat.cancel(), { name: "PermissionDenied" });
+  await sending;
+  assert.deepEqual(await marks(), [false, false, true]);
+  await root.sql(`DROP POLICY sees ON TOPIC desk.questions;
+                  CREATE POLICY stops ON TOPIC desk.questions FOR CANCEL USING (true)`);
+  await chat.cancel();
+  assert.deepEqual(await marks(), [true, true, true]);
+});

@@ -310,7 +310,7 @@ fn other_levels_and_tenants_at_their_cap_at_most_double_the_reads_of_a_claim() {
             ..GroupOptions::default()
         });
         world.append_for("busy", 0);
-        world.claim(limits::LEASE_DEFAULT_MS);
+        world.claim(limits::LEASE_MAX_MS);
         for number in 0..waiting {
             world.append_for("busy", 1);
             world.append_for(&number.to_string(), 5);

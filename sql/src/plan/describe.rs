@@ -16,7 +16,7 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::param::TypeText;
 use sql_syntax::statement::{
     Assignment, ConflictAction, ExecuteAs, ExplainOptions, Given, Insert, InsertSource,
-    InsertValue, Merge, MergeAction, Statement, WithStatement,
+    InsertValue, Merge, MergeAction, Publish, Statement, WithStatement,
 };
 use sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins};
 use storage::Snapshot;
@@ -160,9 +160,7 @@ impl Planner {
             }
             Statement::Publish(publish) => {
                 found.reach(insert::highest_in(&publish.source)?);
-                if let InsertSource::Query(query) = &publish.source {
-                    found.add_of(&context, query)?;
-                }
+                publish_params(&context, publish, &mut found)?;
                 Ok(found.description(None))
             }
             Statement::With(with) => {
@@ -687,6 +685,23 @@ fn merge_params(
         others: std::slice::from_ref(&source),
     };
     relations.params(context, Some(&merge.condition), others, found)
+}
+
+fn publish_params(context: &Context<'_>, publish: &Publish, found: &mut Params) -> Result<()> {
+    match &publish.source {
+        InsertSource::Query(query) => found.add_of(context, query)?,
+        InsertSource::Values(rows) => {
+            for value in rows.iter().filter_map(|row| row.get(publish.priority_at?)) {
+                if let InsertValue::Expr(expr) = value
+                    && let Some(at) = position(expr)
+                {
+                    found.set(at, Some(DataType::Int));
+                }
+            }
+        }
+        InsertSource::DefaultValues => {}
+    }
+    Ok(())
 }
 
 /// Notes the parameters that are assigned to columns. Returns the other expressions.

@@ -156,8 +156,11 @@ async fn policies_decide_who_reaches_the_jobs_of_a_key() {
         );
     }
     root.ok("DROP TABLE public.staff CASCADE").await;
-    let names = "SELECT policy_name FROM system.topic_policies";
-    assert_eq!(root.cells(names).await, json!([["stops"]]));
+    ann.ok("INSERT INTO public.asked VALUES (2, 't', 'x', NULL)")
+        .await;
+    assert_eq!(reach(&ann, "ok").await, (0, 0));
+    root.ok("DROP POLICY approvers ON TOPIC public.work").await;
+    assert_eq!(reach(&ann, "ok").await, (0, 1));
 }
 
 fn number(cells: &Value) -> u64 {

@@ -250,7 +250,8 @@ fn depended_on(what: &str, table: &Table, policy: &Policy) -> Error {
     ))
 }
 
-/// Drops the policies of other tables and of topics that read one of these dropped tables.
+/// Drops the policies of other tables that read one of these dropped tables. Those of topics stay,
+/// and admit nobody.
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if there are such policies and `cascade` is false.
@@ -270,15 +271,17 @@ pub(super) fn drop_readers(
             return Err(depended_on("the table", table, first).into());
         }
         let (catalog, read) = (context.catalog(), context.snapshot());
-        let policies = match table.id {
-            NO_TABLE => match catalog.topic(read, &table.namespace, &table.name)? {
-                Some(of) => (edits.topic(context, of.record.id)?).map(|of| &mut of.policies),
-                None => None,
-            },
-            id => edits.table(context, id)?.map(|of| &mut of.policies),
-        };
-        if let Some(policies) = policies {
-            policies.retain(|policy| !reads(policy));
+        if table.id != NO_TABLE {
+            if let Some(table) = edits.table(context, table.id)? {
+                table.policies.retain(|policy| !reads(policy));
+            }
+        } else if let Some(found) = catalog.topic(read, &table.namespace, &table.name)?
+            && let Some(topic) = edits.topic(context, found.record.id)?
+        {
+            // Without its policies, a topic would admit the users who have caused its jobs.
+            for policy in topic.policies.iter_mut().filter(|policy| reads(policy)) {
+                policy.using = Some(Predicate::Or(Vec::new()));
+            }
         }
     }
     Ok(())

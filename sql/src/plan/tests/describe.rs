@@ -103,6 +103,10 @@ fn casts_and_other_values_determine_the_types_of_parameters() {
             &[Int, Uuid, Numeric(None)][..],
         ),
         (
+            "PUBLISH INTO e (payload, priority) VALUES ($1, $2)",
+            &[Text, Int],
+        ),
+        (
             "SELECT now() - $1::INTERVAL, $2::TIMESTAMPTZ",
             &[Interval, DateTime],
         ),

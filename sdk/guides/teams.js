@@ -23,8 +23,11 @@ function program(code, variables) {
   return import(`data:text/javascript,${encodeURIComponent(text)}`);
 }
 
+export const provider = { isDown: false };
+
 /** Asks for the refund that a question such as "Refund 5" names, and then repeats its result. */
 const model = mock((request) => {
+  if (provider.isDown) throw new Error("the provider is down");
   const { content } = request.prompt.findLast(({ role }) => role === "user");
   const [, cents] = /^Refund (\d+)/.exec(content[0].text) ?? [];
   if (!cents) return said("Hello");

@@ -9,7 +9,7 @@ import { DuetChatTransport } from "duetdb/ai";
 
 import { outline, respond } from "../behaviours/typescript/agents.js";
 import { until } from "../typescript/test/harness.js";
-import { startDesk } from "./teams.js";
+import { provider, startDesk } from "./teams.js";
 
 const { root, ann, mia, zoe, worker, receive, refunds } = await startDesk();
 const running = worker.run({ signals: false });
@@ -103,6 +103,42 @@ test("the monthly cap ends the answers of one company", async () => {
   assert.deepEqual(outline(await asked(ann, "acme/6", "Hi")), ["Hello"]);
 });
 
+/** Returns the page of `db` after its question has failed, `other` has asked, and a redrive. */
+async function redriven(db, other, id, text) {
+  await root.sql("ALTER CONSUMER GROUP 'agent' ON desk.questions WITH (backoff_ms = 1)");
+  provider.isDown = true;
+  await asked(db, id, text);
+  provider.isDown = false;
+  await asked(other, id, "Hi");
+  await root.sql("REDRIVE desk.dead");
+  await until(async () => (await jobs(mia, id, "mia")).some(({ state }) => state === "waiting"));
+  return open(db, id);
+}
+
+test("a manager cannot approve her own refund after a redrive", async () => {
+  const chat = await redriven(mia, ann, "acme/8", "Refund 8");
+  await assertCannotDecide(chat);
+  await root.sql("INSERT INTO desk.deciders VALUES ('mia', 'acme/8', 'acme')");
+  await respond(chat, true);
+  assert.match(outline(chat).at(-1), /refused/);
+  assert.deepEqual(await refunds(8), []);
+});
+
+test("a user who has left the company cannot stop", async (t) => {
+  const chat = await asked(ann, "acme/9", "Refund 9");
+  t.after(() => root.sql("INSERT INTO desk.members VALUES ('ann', 'acme', 'staff')"));
+  await root.sql("DELETE FROM desk.members WHERE who = 'ann'");
+  await assert.rejects(chat.cancel(), { name: "PermissionDenied" });
+});
+
+test("a new question ends a job that waits although it is marked as stopped", async () => {
+  await asked(ann, "acme/10", "Refund 10");
+  await until(async () => (await jobs(ann, "acme/10", "ann"))[0].state === "waiting");
+  await root.sql(`UPDATE desk.messages SET stopped = true
+                  WHERE chat_id = 'acme/10' AND author = 'user'`);
+  assert.deepEqual(outline(await asked(ann, "acme/10", "Hi")), ["Hello"]);
+});
+
 test("the rights to see and to stop a job need not agree", async () => {
   await asked(mia, "acme/7", "Refund 7");
   await receive("acme", { deliveryId: "d2", thread: "7", text: "Any news?" });
@@ -112,6 +148,8 @@ test("the rights to see and to stop a job need not agree", async () => {
     return (await root.sql(sql)).rows.map(({ stopped }) => stopped);
   }
   await root.sql("DROP POLICY stops ON TOPIC desk.questions");
+  await redriven(mia, ann, "acme/11", "Refund 11");
+  await assert.rejects((await open(ann, "acme/11")).cancel(), { name: "PermissionDenied" });
   const chat = await open(ann, "acme/7");
   const sending = chat.sendMessage({ text: "Hi" });
   await until(async () => (await marks()).length === 3);

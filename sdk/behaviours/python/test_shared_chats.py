@@ -82,3 +82,17 @@ def test_an_agent_fills_further_columns(root, alice, run):
     sql = """SELECT company FROM posts WHERE author = 'agent'
              UNION ALL SELECT DISTINCT company FROM words"""
     assert [row["company"] for row in root.sql(sql)] == [4, 4, 4]
+
+
+def test_a_request_for_approval_names_its_asker(run):
+    messages = []
+
+    async def chunks():
+        yield {"type": "tool-input-available", "toolCallId": "p", "toolName": "pay", "input": {}}
+        yield {"type": "tool-approval-request", "toolCallId": "p", "approvalId": "a"}
+
+    async def handler(job):
+        messages.append(await job.stream(chunks(), "words"))
+
+    run(handler)
+    assert [message["askedBy"] for message in messages] == ["alice"]

@@ -83,10 +83,21 @@ describe("shared chats", { concurrency: 3, timeout: 90_000 }, () => {
       await respond(chat, true);
       assert.deepEqual(outline(chat), ["approval-requested"]);
       assert.match(chat.error.message, /still open/);
-      await assert.rejects(transport.stop("c"), REFUSED);
-      assert.deepEqual(await marks(), [false]);
+      // Only the agents honour a mark without a cancel.
+      if (loop === "chatAgent") await transport.stop("c");
+      else await assert.rejects(transport.stop("c"), REFUSED);
+      assert.deepEqual(await marks(), [loop === "chatAgent"]);
       await (await open(ann)).transport.stop("c");
       assert.deepEqual(outline((await open(bob)).chat), ["output-denied"]);
+      assert.deepEqual(await ann.jobs("questions", "c"), []);
+    });
+
+    test(`a_question_whose_job_is_gone_can_be_stopped (with ${loop})`, async () => {
+      const { root, ann, run, marks } = await desk();
+      await (loop === "chatAgent" ? run() : drain(root, ownLoop));
+      assert.equal(await root.cancel("questions", "c"), 1);
+      await (await open(ann)).transport.stop("c");
+      assert.deepEqual(await marks(), [true]);
     });
   }
 
@@ -97,16 +108,25 @@ describe("shared chats", { concurrency: 3, timeout: 90_000 }, () => {
     const { chat, transport } = await open(bob);
     await respond(chat, true);
     assert.deepEqual([outline(chat), chat.status], [["approval-requested"], "error"]);
-    await assert.rejects(transport.stop("c"), REFUSED);
-    assert.deepEqual(await marks(), [false, true]);
+    await transport.stop("c");
+    assert.deepEqual(await marks(), [true, true]);
   });
 
   test("a_page_shows_no_stop_or_response_that_missed_its_job (before an answer)", async () => {
-    const { ann, bob, marks } = await desk();
-    await assert.rejects((await open(bob, { shared: true })).transport.stop("c"), REFUSED);
-    assert.deepEqual(await marks(), [false]);
-    await (await open(ann, { shared: true })).transport.stop("c");
-    assert.deepEqual(await marks(), [true]);
+    const { bob, run, answer, marks } = await desk();
+    await (await open(bob, { shared: true })).transport.stop("c");
+    await run();
+    assert.deepEqual([await marks(), await answer()], [[true], undefined]);
+  });
+
+  test("a_page_shows_no_stop_or_response_that_missed_its_job (after a response)", async () => {
+    const { ann, run, approve } = await desk();
+    await run();
+    await approve();
+    const { chat } = await open(ann);
+    await respond(chat, false);
+    assert.deepEqual(outline(chat), ["approval-requested"]);
+    assert.match(chat.error.message, /may already have one/);
   });
 
   test("a_stopped_question_runs_no_further_tool (after an approval)", async () => {

@@ -14,7 +14,6 @@ import {
 import { Activity, mirror, type Snapshot, type WatchOptions } from "./chat/mirror.js";
 import { refusedResponses, writeAnswer, type AnswerSource } from "./chat/stream.js";
 import {
-  ChatTable,
   isDerived,
   isFinal,
   isGrowing,
@@ -22,8 +21,8 @@ import {
   pending,
   showsSharing,
   type MessageRow,
-  type Tables,
-} from "./chat/table.js";
+} from "./chat/rows.js";
+import { ChatTable, type Tables } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
@@ -39,7 +38,8 @@ export { waitForApprovals } from "./chat/approvals.js";
 export type { WatchOptions } from "./chat/mirror.js";
 export { transportStatements } from "./chat/statements.js";
 export { toMessage } from "./chat/turns.js";
-export type { MessageRow, Tables } from "./chat/table.js";
+export type { MessageRow } from "./chat/rows.js";
+export type { Tables } from "./chat/table.js";
 export type { Usage } from "./parts.js";
 
 type Transport = ChatTransport<UIMessage>;
@@ -265,10 +265,9 @@ export class DuetChatTransport implements Transport {
       const fields = table.hasMessages ? bodyFields(options.body, kept) : {};
       const content = await toQuestion({ ...asked, ...fields }, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
-      if (earlier) {
-        const [isCancelled, stopped] = await table.cancel(await table.waiting());
-        if (isCancelled) await table.markStopped(stopped);
-      }
+      if (earlier) await table.markStopped((await table.cancel(await table.waiting())).reached);
+      // A failure here must not cost the question.
+      else await table.cancelStopped().catch(() => undefined);
       // A chat that disconnects now has still asked.
       await abortable(watch.ready, abortSignal).catch((error: unknown) => {
         if (!abortSignal?.aborted) throw error;
@@ -302,8 +301,9 @@ export class DuetChatTransport implements Transport {
    * goes on, because this user may not stop it.
    */
   async stop(chatId: string): Promise<void> {
+    const wasShown = this.#unfinished.has(chatId) || this.#activity(chatId).question !== undefined;
     // A question that is being sent has no job yet.
-    await after(this.#sends, this.#stops, chatId, () => this.#table(chatId).stop());
+    await after(this.#sends, this.#stops, chatId, () => this.#table(chatId).stop(wasShown));
   }
 
   /** Sends the responses to the approvals of an answer, and streams its continuation. */
@@ -323,13 +323,13 @@ export class DuetChatTransport implements Transport {
     }
     const [table, activity] = [this.#table(chatId), this.#activity(chatId)];
     activity.refused.clear();
-    const unreached = await table.respond(question, responses).catch((error: unknown) => {
+    const refusal = await table.respond(question, responses).catch((error: unknown) => {
       // Otherwise the page would offer no way to respond again.
       for (const { id } of responses) activity.refused.add(id);
       activity.refresh();
       throw error;
     });
-    if (unreached?.ui_message) return refusedResponses(shown, unreached.ui_message);
+    if (refusal?.[0].ui_message) return refusedResponses(shown, refusal[0].ui_message, refusal[1]);
     return this.#answer(chatId, { question, messages, responses }, { shown, signal });
   }
 

@@ -345,7 +345,9 @@ export class Job<R = Row> {
       if (typeof result === "string" || this.user !== undefined) return result;
       // A page must not take a job that its user cannot reach for one that has ended.
       const waits = approvals(result, "approval-requested").length > 0;
-      return waits ? { ...result, shared: true } : result;
+      return waits
+        ? { ...result, shared: true, ...(this.writer && { askedBy: this.writer }) }
+        : result;
     } catch (error) {
       hasFailed = true;
       throw error;

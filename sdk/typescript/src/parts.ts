@@ -10,6 +10,8 @@ export interface ChatMessage {
   unfinished?: number;
   /** Marks an unfinished answer in a SHARED table. Its readers may be unable to reach its job. */
   shared?: boolean;
+  /** The user who has caused the job, in a request for approval that `job.stream` has marked so. */
+  askedBy?: string;
   /** In a stored answer of an agent, the user who has responded, by the id of the approval. */
   decidedBy?: Record<string, string>;
   /** In a stored answer of an agent, an entry for each call of a model. */

@@ -289,5 +289,5 @@ class AsyncJob(Message):
         table, user = self._lease.api.name(table), self._user_for(as_user)
         key = (table, encode(question)[0].strip('"'))
         transcript = self._transcripts.setdefault(key, Transcript(self._lease.id))
-        target = Target(table, user, question, columns, transcript)
+        target = Target(table, user, question, columns, transcript, self.writer)
         return self._sender.writer(self._lease, target, Stream(self._steps.owner()))

@@ -34,6 +34,7 @@ class Target(NamedTuple):
     question: object
     columns: Mapping[str, object]
     transcript: Transcript
+    asked_by: str | None
 
 
 class Write(NamedTuple):
@@ -61,7 +62,7 @@ class TokenWriter:
         #: True if each row is a commit of its own.
         self.is_durable = False
         self._is_in_memory = False
-        self._user = target.user
+        self._user, self._asked_by = target.user, target.asked_by
         self._wake = wake
         # Its commits belong to the trace of the stream's caller, also if the sender starts them.
         self._context = copy_context()
@@ -143,7 +144,8 @@ class TokenWriter:
             message = ended(self._chunks.message) if is_cut_short else self._chunks.message
             waits = any(part.get("state") == "approval-requested" for part in message["parts"])
             # A page must not take a job that its user cannot reach for one that has ended.
-            return message | {"shared": True} if waits and self._user is None else message
+            marks = {"shared": True} | ({"askedBy": self._asked_by} if self._asked_by else {})
+            return message | marks if waits and self._user is None else message
         return text
 
     def close(self) -> None:

@@ -3,7 +3,7 @@
 import type { ToolSet } from "ai";
 
 import { waitForResponses } from "../chat/approvals.js";
-import type { MessageRow } from "../chat/table.js";
+import type { MessageRow } from "../chat/rows.js";
 import { Reject } from "../errors.js";
 import { isA, tried } from "../failure.js";
 import { Job } from "../job.js";

@@ -1,7 +1,7 @@
 // The row of an answer, which each step of its job replaces.
 
 import { answerId } from "../chat/messages.js";
-import { isFinal, type MessageRow } from "../chat/table.js";
+import { isFinal, type MessageRow } from "../chat/rows.js";
 import { Job } from "../job.js";
 import {
   abandoned,

@@ -2,7 +2,7 @@
 
 import type { ModelMessage } from "ai";
 
-import { isQuestion, type MessageRow } from "../chat/table.js";
+import { isQuestion, type MessageRow } from "../chat/rows.js";
 import type { Job } from "../job.js";
 import { qualified } from "../sql.js";
 import { earlierAnswer } from "./messages.js";

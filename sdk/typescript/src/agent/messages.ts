@@ -2,7 +2,7 @@
 
 import type { ModelMessage, Tool, UIMessage } from "ai";
 
-import type { MessageRow } from "../chat/table.js";
+import type { MessageRow } from "../chat/rows.js";
 import { toMessage, wellFormedTurns } from "../chat/turns.js";
 import { approvalOf, failed, isRecord, type Part } from "../parts.js";
 import type { Context } from "./options.js";

@@ -2,7 +2,8 @@
 
 import type { LanguageModel, streamText, ToolSet } from "ai";
 
-import type { MessageRow, Tables } from "../chat/table.js";
+import type { MessageRow } from "../chat/rows.js";
+import type { Tables } from "../chat/table.js";
 import type { Job } from "../job.js";
 import {
   ANY,

@@ -3,7 +3,7 @@
 import type { FilePart, ModelMessage, TextPart } from "ai";
 
 import { base64 } from "../chat/files.js";
-import type { MessageRow } from "../chat/table.js";
+import type { MessageRow } from "../chat/rows.js";
 import { NO_TEXT } from "../chat/turns.js";
 import { NotFound } from "../errors.js";
 import { tried } from "../failure.js";

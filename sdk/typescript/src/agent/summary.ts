@@ -2,7 +2,7 @@
 
 import type { ModelMessage } from "ai";
 
-import type { MessageRow } from "../chat/table.js";
+import type { MessageRow } from "../chat/rows.js";
 import { RetryLater } from "../errors.js";
 import { isA } from "../failure.js";
 import { Job } from "../job.js";

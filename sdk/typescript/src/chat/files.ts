@@ -1,7 +1,8 @@
 // Loads small attachments as `data:` URLs. A ticket would expire, and reach the model's provider.
 
 import type { FileCell } from "../values.js";
-import type { ChatTable, MessageRow } from "./table.js";
+import type { MessageRow } from "./rows.js";
+import type { ChatTable } from "./table.js";
 
 /** The limits of one history. A file beyond any of them gets no URL. */
 const FILE_MAX_BYTES = 2 ** 20;

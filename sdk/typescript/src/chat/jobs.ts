@@ -12,6 +12,20 @@ export type Standing = JobStatus["state"] | "behind" | "gone" | "unknown";
 export const JOB_FAILED = "the agent has failed";
 export const JOB_GONE = "the job has ended without an answer; ask again";
 export const RESPONSE_UNREACHED = "the request is still open; you may lack the right to decide it";
+export const RESPONSE_LATE = "the request takes no response now; it may already have one";
+
+/** Returns true if a job holds up the later ones of its key. */
+export function hasTurn({ state }: JobStatus): boolean {
+  return state === "running" || state === "waiting";
+}
+
+/** Returns the questions of the jobs that have not failed. A job without a row has none. */
+export function questionsOf(jobs: JobStatus[] = []): (string | undefined)[] {
+  const open = jobs.filter(({ state }) => state !== "failed");
+  return open.map(({ rowKey }) =>
+    rowKey?.id === undefined ? undefined : (rowKey.id as string).toString(),
+  );
+}
 
 /** Any group may be the one that answers, so the most active job of the question counts. */
 export function standingOf(jobs: JobStatus[] | undefined, question: string): Standing {
@@ -20,7 +34,7 @@ export function standingOf(jobs: JobStatus[] | undefined, question: string): Sta
   const has = (state: Standing): boolean => own.some((job) => job.state === state);
   const state = (["running", "waiting", "queued", "failed"] as const).find(has);
   if (state === "queued") {
-    const active = jobs.filter((job) => job.state === "running" || job.state === "waiting");
+    const active = jobs.filter(hasTurn);
     return active.some(({ group }) => own.some((job) => job.group === group)) ? "behind" : state;
   }
   // A job without a row may be that of the question.

@@ -13,7 +13,8 @@ import {
   type Part,
 } from "../parts.js";
 import { json, type FileCell } from "../values.js";
-import { isFinal, isQuestion, type ChatTable, type MessageRow, type Question } from "./table.js";
+import { isFinal, isQuestion, type MessageRow } from "./rows.js";
+import type { ChatTable, Question } from "./table.js";
 
 const ANSWER = "-answer";
 /** Marks the place of the attachment in `ui_message`. A page may add the file's SHA-256. */

@@ -14,10 +14,10 @@ import {
 } from "../parts.js";
 import { abortable } from "../waiting.js";
 import { ChunkWriter } from "./chunks.js";
-import { JOB_FAILED, JOB_GONE, RESPONSE_UNREACHED } from "./jobs.js";
+import { JOB_FAILED, JOB_GONE } from "./jobs.js";
 import { answerId, concluded } from "./messages.js";
 import { Silence } from "./silence.js";
-import { failedAnswer, isFinal, needsOwnJob, runsTool, type MessageRow } from "./table.js";
+import { failedAnswer, isFinal, needsOwnJob, runsTool, type MessageRow } from "./rows.js";
 import type { Exchange, Sighting } from "./watch.js";
 
 /** Silence is counted in steps, so that a suspended page does not count its sleep. */
@@ -92,13 +92,14 @@ export async function writeAnswer(
 export function refusedResponses(
   shown: ChatMessage,
   stored: ChatMessage,
+  errorText: string,
 ): ReadableStream<UIMessageChunk> {
   return new ReadableStream({
     start(output) {
       const send = (chunk: Part): void => output.enqueue({ ...chunk } as UIMessageChunk);
       send({ type: "start", messageId: shown.id });
       new ChunkWriter(send, shown).show(stored);
-      send({ type: "error", errorText: RESPONSE_UNREACHED });
+      send({ type: "error", errorText });
       output.close();
     },
   });

@@ -7,24 +7,33 @@
 import { streamed, type TokenRow } from "../answers.js";
 import type { Client, JobStatus } from "../client.js";
 import { DuetError, PermissionDenied } from "../errors.js";
-import { approvals, EMPTY, isRunning, type Approval, type ChatMessage } from "../parts.js";
+import type { Approval, ChatMessage } from "../parts.js";
 import { literal, parts, qualified } from "../sql.js";
 import { json, type FileCell } from "../values.js";
 import { pause } from "../waiting.js";
-import { cancelledOf, JOB_FAILED, JOB_GONE, standingOf } from "./jobs.js";
-
-export interface MessageRow {
-  id: string;
-  chat_id: string;
-  author?: string | null;
-  body: string;
-  reply_to: string | null;
-  attachment: FileCell | null;
-  stopped?: boolean;
-  error: string | null;
-  /** The whole message. A table need not have this column. */
-  ui_message?: ChatMessage | null;
-}
+import {
+  cancelledOf,
+  hasTurn,
+  JOB_FAILED,
+  JOB_GONE,
+  questionsOf,
+  RESPONSE_LATE,
+  RESPONSE_UNREACHED,
+  standingOf,
+} from "./jobs.js";
+import {
+  awaited,
+  byQuestion,
+  failedAnswer,
+  isFinal,
+  isQuestion,
+  needsCancel,
+  needsOwnJob,
+  overtaken,
+  pending,
+  showsSharing,
+  type MessageRow,
+} from "./rows.js";
 
 /** The content of a new question. `message` needs the column `ui_message`. */
 export interface Question {
@@ -47,78 +56,9 @@ export function approvalSignal(id: string): string {
   return `approval:${id}`;
 }
 
-/** Returns the approvals for which the job of an answer waits. */
-export function awaited(answer: MessageRow): Approval[] {
-  return answer.error || answer.stopped ? [] : approvals(answer.ui_message, "approval-requested");
-}
-
-export function isFinal(answer: MessageRow | undefined): boolean {
-  if (!answer) return false;
-  if (answer.error || answer.stopped) return true;
-  return !answer.ui_message?.unfinished && awaited(answer).length === 0;
-}
-
-/** Returns true if an answer can only be completed by a job that this user would see. */
-export function needsOwnJob(answer: MessageRow | undefined): boolean {
-  return Boolean(answer?.ui_message?.unfinished) && !answer?.ui_message?.shared;
-}
-
-/** Returns true if the job of an answer that is not final is at a call of a tool. */
-export function runsTool(answer: MessageRow | undefined): boolean {
-  const message = answer?.ui_message;
-  if (!message?.unfinished) return false;
-  return message.parts.some((part) => isRunning(part) && !part.providerExecuted);
-}
-
-/** Returns true if an answer goes on without a response of the user. */
-export function isGrowing(answer: MessageRow | undefined): boolean {
-  return !answer || (!isFinal(answer) && (awaited(answer).length === 0 || runsTool(answer)));
-}
-
-/** Returns false for an answer, and for a message that the agent has begun. */
-export function isQuestion({ reply_to, author }: MessageRow): boolean {
-  return reply_to === null && author !== "agent" && author !== "assistant";
-}
-
-/** Returns true if an answer that is not final shows that other users share its chat. */
-export function showsSharing(answers: ReadonlyMap<string, MessageRow>): boolean {
-  return [...answers.values()].some((row) => row.ui_message?.shared === true && !isFinal(row));
-}
-
-/** Returns the questions that can still have jobs, which run in the order of their questions. */
-export function pending(
-  rows: MessageRow[],
-  answers: ReadonlyMap<string, MessageRow>,
-): MessageRow[] {
-  const questions = rows.filter(isQuestion);
-  const begun = questions.findLastIndex(({ id }) => answers.has(id));
-  return questions
-    .slice(Math.max(begun, 0))
-    .filter(({ id, stopped }) => !stopped && !isFinal(answers.get(id)));
-}
-
 /** Returns the topic of a chat's questions. */
 export function topicOf({ topic, messages }: Tables): string {
   return topic ?? parts(messages).with(-1, "questions").join(".");
-}
-
-/** The answers whose errors come from their jobs, and are not stored. A redrive takes them back. */
-const derived = new WeakSet<MessageRow>();
-
-export function isDerived(answer: MessageRow | undefined): boolean {
-  return answer !== undefined && derived.has(answer);
-}
-
-/** Returns an answer with the error of its job. */
-export function failedAnswer(
-  question: string,
-  answer: MessageRow | undefined,
-  error: string,
-): MessageRow {
-  const empty = { id: "", chat_id: "", body: "", attachment: null, ui_message: EMPTY };
-  const row = { ...empty, ...answer, reply_to: question, error };
-  derived.add(row);
-  return row;
 }
 
 function isRefusal(error: unknown): boolean {
@@ -189,9 +129,10 @@ export class ChatTable {
     const jobs = await this.jobs().catch(() => undefined);
     const errors = new Map<string, string>();
     for (const { id } of open) {
-      const standing = standingOf(jobs, id);
+      const [standing, answer] = [standingOf(jobs, id), answers.get(id)];
       if (standing === "failed") errors.set(id, JOB_FAILED);
-      if (standing === "gone" && needsOwnJob(answers.get(id))) errors.set(id, JOB_GONE);
+      if (standing === "gone" && needsOwnJob(answer)) errors.set(id, JOB_GONE);
+      if (standing === "gone" && answer && jobs?.some(hasTurn)) overtaken.add(answer);
     }
     // A job may have stored its answer since the first read.
     const latest = await this.answers([...errors.keys()]);
@@ -230,15 +171,28 @@ export class ChatTable {
     return true;
   }
 
-  /** Sends the user's responses. Returns the answer if it still waits, and has not got them. */
-  async respond(question: string, responses: Approval[]): Promise<MessageRow | undefined> {
-    const hasJob = await this.#signal(responses);
+  /** Sends the user's responses. If the answer has not got them, returns it with the reason. */
+  async respond(
+    question: string,
+    responses: Approval[],
+  ): Promise<[MessageRow, string] | undefined> {
     const [answer] = (await this.answers([question], 1)).values();
-    if (this.isShared || answer?.ui_message?.shared) {
-      return this.#unreached(question, responses, hasJob);
+    this.isShared ||= answer?.ui_message?.shared === true;
+    if (!this.isShared) {
+      // Without a job, nothing would ever continue the answer.
+      if (!(await this.#signal(responses))) await this.markStopped(await this.waiting());
+      return;
     }
-    // Without a job, nothing would ever continue the answer.
-    if (!hasJob) await this.markStopped(await this.waiting());
+    // A job that a response has woken accepts a second one, but never uses it.
+    if (
+      answer &&
+      awaitsAny(answer, responses) &&
+      standingOf(await this.jobs(), question) === "queued"
+    ) {
+      return [answer, RESPONSE_LATE];
+    }
+    const unreached = await this.#unreached(question, responses, await this.#signal(responses));
+    return unreached && [unreached, RESPONSE_UNREACHED];
   }
 
   /** A signal that may not reach the job of a question goes to a later job of its sender. */
@@ -251,9 +205,9 @@ export class ChatTable {
       const standing = hasJob ? standingOf(await this.jobs(), question) : "gone";
       const [questions, answers] = await this.#untilAnswered();
       const [open, answer] = [pending(questions, answers), answers.get(question)];
-      const isAwaited = ({ id }: Approval): boolean => responses.some((each) => each.id === id);
-      if (open[0]?.id !== question || !answer || !awaited(answer).some(isAwaited)) return;
-      if (!hasJob) return answer;
+      if (!answer || !awaitsAny(answer, responses)) return;
+      if (questions.some(({ id, stopped }) => id === question && stopped)) return;
+      if (!hasJob || open[0]?.id !== question) return answer;
       if (open.length === 1 || standing === "queued" || standing === "behind") return;
       if (looks === RESPONSE_LOOKS) return standing === "running" ? undefined : answer;
       await pause(RESPONSE_PAUSE_SECONDS);
@@ -281,18 +235,45 @@ export class ChatTable {
   }
 
   /**
-   * Cancels the jobs of the chat. Returns whether it has reached any, and those of the `waiting`
-   * questions that can be marked as stopped.
+   * Cancels the jobs of the chat. Returns those of the `waiting` questions whose jobs it has
+   * reached, and all that can be marked as stopped.
    */
-  async cancel(waiting: string[]): Promise<[boolean, string[]]> {
+  async cancel(waiting: string[]): Promise<{ reached: string[]; markable: string[] }> {
     const before = this.isShared ? await this.jobs() : undefined;
     const count = await this.#cancel();
     // Without CANCEL, the mark is the only way to stop a worker.
-    if (!this.isShared || count === undefined) return [Boolean(count), waiting];
+    if (!this.isShared || count === undefined)
+      return { reached: count ? waiting : [], markable: waiting };
     // A failure here must not prevent the marks.
     const after = count > 0 ? await this.jobs().catch(() => undefined) : before;
     const reached = cancelledOf(waiting, count, before, after);
-    return [count > 0, waiting.filter((id) => reached.includes(id) || this.unmarked.has(id))];
+    const isEnded = (id: string): boolean => reached.includes(id) || this.unmarked.has(id);
+    // Such a job is gone, or hidden from this user. The agents end a hidden one at the mark.
+    const unlisted = waiting.filter(
+      (id) => !isEnded(id) && (!before || standingOf(before, id) === "gone"),
+    );
+    const ending = await this.#endedByMark(unlisted).catch((): string[] => []);
+    return { reached, markable: waiting.filter((id) => isEnded(id) || ending.includes(id)) };
+  }
+
+  async #endedByMark(questions: string[]): Promise<string[]> {
+    if (questions.length === 0) return [];
+    const [answers, { user }] = await Promise.all([this.answers(questions), this.#ownJobs()]);
+    return questions.filter((id) => !needsCancel(answers.get(id), user));
+  }
+
+  /**
+   * Cancels a job that still waits although its question is marked as stopped, because it would
+   * hold up the next one. A cancel reaches the whole chat, so no other question may be open.
+   */
+  async cancelStopped(): Promise<void> {
+    const jobs = this.isShared ? await this.jobs() : undefined;
+    if (!jobs?.some(({ state }) => state === "waiting")) return;
+    const [questions, answers] = await this.#untilAnswered();
+    const isStopped = (id?: string): boolean =>
+      questions.some((row) => row.id === id && row.stopped);
+    if (questionsOf(jobs).every(isStopped) && pending(questions, answers).length === 0)
+      await this.#cancel();
   }
 
   /** Returns the number of cancelled jobs, or nothing if the chat cannot use CANCEL. */
@@ -310,26 +291,36 @@ export class ChatTable {
     }
   }
 
-  /** Cancels the jobs of the chat, and marks their questions. Throws if it may not stop one. */
-  async stop(): Promise<void> {
+  /**
+   * Cancels the jobs of the chat, and marks their questions. Throws if it may not stop one.
+   * `wasShown` says that the page has shown an open question.
+   */
+  async stop(wasShown: boolean): Promise<void> {
     // After the cancel, its worker may have answered, and a new question may have a job.
     const waiting = await this.waiting();
     // A failure here must not prevent the stop.
     const unapproved = await this.#unapproved(waiting).catch(() => undefined);
     // In this order, a chat never looks stopped while a job still holds up its next question.
-    const [isCancelled, stopped] = await this.cancel(waiting);
-    const isUnapproved = isCancelled && unapproved !== undefined && stopped.includes(unapproved);
-    const marked = await this.#mark(stopped, isCancelled, isUnapproved ? unapproved : undefined);
-    if (marked === waiting.length) return;
-    if (pending(...(await this.#untilAnswered())).some(({ id }) => waiting.includes(id))) {
+    const { reached, markable } = await this.cancel(waiting);
+    const marked = await this.#mark(
+      markable,
+      reached,
+      reached.find((id) => id === unapproved),
+    );
+    const mayBeHidden = this.isShared && wasShown && waiting.length === 0;
+    if (marked === waiting.length && !mayBeHidden) return;
+    const [questions, answers] = await this.#untilAnswered();
+    // A user who has lost the right to read the chat sees no question at all.
+    const isHidden = mayBeHidden && questions.length === 0;
+    if (isHidden || pending(questions, answers).some(({ id }) => waiting.includes(id))) {
       throw new PermissionDenied("you may not stop this answer", "PERMISSION_DENIED");
     }
   }
 
   /** Returns the number of questions that it has marked as stopped. */
-  async #mark(ids: string[], isCancelled: boolean, unapproved?: string): Promise<number> {
+  async #mark(ids: string[], cancelled: string[], unapproved?: string): Promise<number> {
     // No worker will answer these, so their streams must end without the marks too.
-    const remember = (): void => ids.forEach((id) => isCancelled && this.unmarked.add(id));
+    const remember = (): void => cancelled.forEach((id) => this.unmarked.add(id));
     for (let waited = 0; ;) {
       try {
         if (unapproved) await this.#markUnapproved(unapproved);
@@ -388,12 +379,16 @@ export class ChatTable {
     return open.map(({ id }) => id);
   }
 
-  /** Returns the last exchanges, back to one with a final answer. */
+  /** Returns the last exchanges, back to one with a final answer, and to a shared chat's oldest job. */
   async #untilAnswered(): Promise<[MessageRow[], Map<string, MessageRow>]> {
     for (let count = RECENT_QUESTIONS; ; count *= 2) {
       const [questions, answers] = await this.exchanges(count);
       const open = questions.filter(({ id }) => !isFinal(answers.get(id)));
-      if (open.length < count) return [questions, answers];
+      if (open.length === count) continue;
+      // The question of a redriven job can be much older.
+      const hasMore = this.isShared && questions.length === count;
+      const listed = hasMore ? questionsOf(await this.jobs().catch(() => undefined)) : [];
+      if (!listed.some((id) => id && id < (questions[0]?.id ?? ""))) return [questions, answers];
     }
   }
 
@@ -441,17 +436,10 @@ export class ChatTable {
   }
 }
 
-function list(ids: string[]): string {
-  return ids.map(literal).join(", ");
+function awaitsAny(answer: MessageRow, responses: Approval[]): boolean {
+  return awaited(answer).some(({ id }) => responses.some((each) => each.id === id));
 }
 
-/** Of several answers to a question the last one counts, but an error never hides an answer. */
-function byQuestion(rows: MessageRow[]): Map<string, MessageRow> {
-  const answers = new Map<string, MessageRow>();
-  for (const row of rows) {
-    if (row.reply_to === null) continue;
-    const earlier = answers.get(row.reply_to);
-    if (!earlier || earlier.error || !row.error) answers.set(row.reply_to, row);
-  }
-  return answers;
+function list(ids: string[]): string {
+  return ids.map(literal).join(", ");
 }

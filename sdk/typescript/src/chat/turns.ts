@@ -4,7 +4,7 @@ import type { UIMessage } from "ai";
 
 import { abandoned, isRecord, type Part } from "../parts.js";
 import { messageWithFile } from "./messages.js";
-import type { MessageRow } from "./table.js";
+import type { MessageRow } from "./rows.js";
 
 /** Stands in for a turn of the user that has no content. */
 export const NO_TEXT: Part = { type: "text", text: "(no text)" };

@@ -3,7 +3,8 @@
 import type { Change } from "../follow.js";
 import { literal } from "../sql.js";
 import { standingOf, type Standing } from "./jobs.js";
-import { isFinal, type ChatTable, type MessageRow } from "./table.js";
+import { isFinal, type MessageRow } from "./rows.js";
+import type { ChatTable } from "./table.js";
 
 export interface Exchange {
   answer?: MessageRow;

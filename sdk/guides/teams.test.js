@@ -20,7 +20,7 @@ async function open(db, id) {
   const transport = new DuetChatTransport(db, tables, { shared: true });
   const messages = await transport.history(id);
   const chat = new Chat({ id, transport, messages, sendAutomaticallyWhen });
-  return Object.assign(chat, { cancel: () => transport.stop(id) });
+  return Object.assign(chat, { transport, cancel: () => transport.stop(id) });
 }
 
 async function asked(db, id, text) {
@@ -137,6 +137,38 @@ test("a new question ends a job that waits although it is marked as stopped", as
   await root.sql(`UPDATE desk.messages SET stopped = true
                   WHERE chat_id = 'acme/10' AND author = 'user'`);
   assert.deepEqual(outline(await asked(ann, "acme/10", "Hi")), ["Hello"]);
+});
+
+test("a refused edit leaves the job alone", async () => {
+  await asked(ann, "acme/12", "Refund 12");
+  const chat = await open(mia, "acme/12");
+  await chat.sendMessage({ text: "Hi", messageId: chat.messages[0].id });
+  assert.equal(chat.error.name, "PermissionDenied");
+  assert.deepEqual(outline(await open(ann, "acme/12")), ["approval-requested"]);
+});
+
+test("a question denies no request that its page has not shown", async (t) => {
+  const chat = await open(mia, "acme/13");
+  await root.sql("ALTER CONSUMER GROUP 'agent' ON desk.questions PAUSE");
+  await receive("acme", { deliveryId: "d3", thread: "13", text: "Refund 13" });
+  const setMessages = (update) => (chat.messages = update(chat.messages));
+  t.after(chat.transport.watch(chat.id, { setMessages, resumeStream: () => chat.resumeStream() }));
+  const sending = chat.sendMessage({ text: "Hi" });
+  await until(async () => (await jobs(mia, chat.id, "mia")).length === 2);
+  await root.sql("ALTER CONSUMER GROUP 'agent' ON desk.questions RESUME");
+  await sending;
+  await until(() => chat.status === "ready" && outline(chat)[0] === "approval-requested");
+  await respond(chat, true);
+  await until(() => outline(chat)[0] === "Hello");
+  assert.deepEqual(await refunds(13), [["acme", "mailer", "mia"]]);
+});
+
+test("a question that is stopped in the queue has an empty answer", async () => {
+  const chat = await asked(ann, "acme/14", "Refund 14");
+  await receive("acme", { deliveryId: "d4", thread: "14", text: "Any news?" });
+  await chat.cancel();
+  const { parts, metadata } = (await open(mia, "acme/14")).lastMessage;
+  assert.deepEqual([parts, metadata], [[], { stopped: true }]);
 });
 
 test("the rights to see and to stop a job need not agree", async () => {

@@ -7,6 +7,7 @@ import { dataUrls } from "./chat/files.js";
 import {
   bodyFields,
   completeAnswers,
+  emptyAnswer,
   messageWithFile,
   questionOf,
   toQuestion,
@@ -24,10 +25,10 @@ import {
 } from "./chat/rows.js";
 import { ChatTable, type Tables } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
-import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
+import { ChatWatch, HeldUp, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
 import { checked, FLAG, FUNCTION, NUMBER } from "./options.js";
-import { approvals, responded, type Approval } from "./parts.js";
+import { approvalOf, approvals, responded, type Approval } from "./parts.js";
 import { notify } from "./platform.js";
 import { abortable } from "./waiting.js";
 
@@ -223,8 +224,12 @@ export class DuetChatTransport implements Transport {
     const messages = questions.flatMap((question) => {
       const answer = answers.get(question.id);
       const asked = messageWithFile(question, urls.get(question));
+      if (this.#isShared && !answer && question.stopped && isQuestion(question)) {
+        return [asked, emptyAnswer(question)];
+      }
       return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
+    this.#activity(chatId).hasShown ||= questions.length > 0;
     const asked = this.#current({ questions, answers });
     const question = asked?.id;
     const answer = answers.get(question ?? "");
@@ -252,7 +257,15 @@ export class DuetChatTransport implements Transport {
     const asked = messages.find(({ id }) => id === messageId) ?? messages.at(-1);
     await requireSupportedAi();
     if (asked?.role !== "user") return this.#respond(chatId, messages, asked, abortSignal);
-    const table = this.#table(chatId);
+    const [table, activity] = [this.#table(chatId), this.#activity(chatId)];
+    if (this.#isShared) {
+      // A question must not decide a request that its user has never seen.
+      const ids = messages.flatMap(({ parts }) => parts.map((part) => approvalOf(part)?.id));
+      const onOther = (): void => {
+        if (activity.watches > 0) throw new HeldUp();
+      };
+      table.seen = { ids, onOther };
+    }
     // The watch begins before the question exists, so nothing has to search for its answer.
     const watch = new ChatWatch(table);
     try {
@@ -265,7 +278,7 @@ export class DuetChatTransport implements Transport {
       const fields = table.hasMessages ? bodyFields(options.body, kept) : {};
       const content = await toQuestion({ ...asked, ...fields }, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
-      if (earlier) await table.markStopped((await table.cancel(await table.waiting())).reached);
+      if (earlier) await table.cancelForEdit(earlier);
       // A failure here must not cost the question.
       else await table.cancelStopped().catch(() => undefined);
       // A chat that disconnects now has still asked.
@@ -278,6 +291,8 @@ export class DuetChatTransport implements Transport {
       return this.#answer(chatId, { question, messages }, { opened: watch, signal: abortSignal });
     } catch (error) {
       watch.close();
+      // The page shows an edit that has not happened.
+      if (messageId !== undefined || trigger === "regenerate-message") activity.refresh();
       throw error;
     }
   }
@@ -301,9 +316,9 @@ export class DuetChatTransport implements Transport {
    * goes on, because this user may not stop it.
    */
   async stop(chatId: string): Promise<void> {
-    const wasShown = this.#unfinished.has(chatId) || this.#activity(chatId).question !== undefined;
+    const { hasShown } = this.#activity(chatId);
     // A question that is being sent has no job yet.
-    await after(this.#sends, this.#stops, chatId, () => this.#table(chatId).stop(wasShown));
+    await after(this.#sends, this.#stops, chatId, () => this.#table(chatId).stop(hasShown));
   }
 
   /** Sends the responses to the approvals of an answer, and streams its continuation. */
@@ -380,7 +395,7 @@ export class DuetChatTransport implements Transport {
     signal?.addEventListener("abort", disconnect, { once: true });
     if (signal?.aborted) disconnect();
     const activity = this.#activity(chatId);
-    activity.question = question;
+    [activity.question, activity.hasShown] = [question, true];
     return new ReadableStream({
       start(output) {
         void activity
@@ -391,6 +406,11 @@ export class DuetChatTransport implements Transport {
               if (!isDerived(answer)) finish(isFinal(answer));
             },
             (error: unknown) => {
+              if (error instanceof HeldUp && !ended.signal.aborted) {
+                activity.question = undefined;
+                activity.refresh();
+                return output.close();
+              }
               if (error instanceof QuestionDeleted) finish(true);
               if (!ended.signal.aborted) activity.failed = question;
               output.error(error);

@@ -60,6 +60,11 @@ export function messageWithFile(row: MessageRow, url?: string, question?: Messag
   return (isOver ? concluded(answer, row, question) : answer) as UIMessage;
 }
 
+/** Returns the answer to a question that was stopped before its job has begun. */
+export function emptyAnswer(question: MessageRow): UIMessage {
+  return { id: answerId(question.id), role: "assistant", parts: [], metadata: { stopped: true } };
+}
+
 /** Returns the message of a final or stopped answer, in which nothing is open any more. */
 export function concluded(
   message: ChatMessage,

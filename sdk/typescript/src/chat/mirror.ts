@@ -28,6 +28,10 @@ export class Activity {
   failed: string | undefined;
   /** The ids of approvals that the page shows with a response which the server has not got. */
   readonly refused = new Set<string>();
+  /** True once the page has got a stored question. */
+  hasShown = false;
+  /** The number of watches of the chat. */
+  watches = 0;
   /** Makes the watch of the chat show the stored messages again. */
   refresh = (): void => undefined;
 
@@ -109,5 +113,6 @@ export async function mirror(table: ChatTable, page: Page, signal: AbortSignal):
     }
   }
 
-  await Promise.race([listen(), refresh()]);
+  activity.watches += 1;
+  await Promise.race([listen(), refresh()]).finally(() => (activity.watches -= 1));
 }

@@ -79,6 +79,8 @@ const RESPONSE_PAUSE_SECONDS = 0.25;
 export class ChatTable {
   /** True once a query has returned the column `ui_message`. */
   hasMessages = false;
+  /** If set, `deny` denies only these approvals, and calls `onOther` if a further one is open. */
+  seen: { ids: (string | undefined)[]; onOther: () => void } | undefined;
   readonly name: string;
   readonly #table: string;
   readonly #topic: string;
@@ -222,7 +224,9 @@ export class ChatTable {
     if (!hasAsked && (this.isShared || answer.ui_message?.shared)) return;
     const reason = "The user has sent another message instead.";
     const denials = awaited(answer).map(({ id }) => ({ id, approved: false, reason }));
-    if (denials.length > 0) await this.#signal(denials);
+    const known = denials.filter(({ id }) => this.seen?.ids.includes(id) ?? true);
+    if (known.length > 0) await this.#signal(known);
+    if (known.length < denials.length) this.seen?.onOther();
   }
 
   /** Calls `deny` for the answers to the last questions before this one. */
@@ -293,7 +297,7 @@ export class ChatTable {
 
   /**
    * Cancels the jobs of the chat, and marks their questions. Throws if it may not stop one.
-   * `wasShown` says that the page has shown an open question.
+   * `wasShown` says that the page has shown a question.
    */
   async stop(wasShown: boolean): Promise<void> {
     // After the cancel, its worker may have answered, and a new question may have a job.
@@ -345,6 +349,28 @@ export class ChatTable {
     return (await this.client.sql(sql)).rowCount;
   }
 
+  /** Cancels the jobs that would hold up an edit. Throws first if the user may not delete. */
+  async cancelForEdit({ id }: MessageRow): Promise<void> {
+    const waiting = await this.waiting();
+    if (this.isShared || waiting.length > 0) {
+      // The range is empty. An allow list may have an edit without this statement.
+      await this.#remove(id, id).catch((error: unknown) => {
+        if (!(error instanceof DuetError) || error.reason !== "NOT_LISTED") throw error;
+      });
+    }
+    await this.markStopped((await this.cancel(waiting)).reached);
+  }
+
+  /** Deletes the exchanges from `first` until before `end`. */
+  async #remove(first: string, end: string): Promise<void> {
+    const sql = `${this.#removal("$2")} AND coalesce(reply_to, id) < $3`;
+    await this.client.sql(sql, [this.chatId, first, end]);
+  }
+
+  #removal(first: string): string {
+    return `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= ${first}`;
+  }
+
   /** Inserts a question, which replaces `earlier` and the messages after it. Returns its id. */
   async ask({ body, file, message }: Question, earlier?: MessageRow): Promise<string> {
     const { client, chatId } = this;
@@ -354,21 +380,17 @@ export class ChatTable {
     const insert = (attachment: string): string =>
       `INSERT INTO ${this.#table} (chat_id, author, body, attachment${column})
        VALUES ($1, 'user', $2, ${attachment}${value}) RETURNING id`;
-    const remove = (first: string): string =>
-      `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= ${first}`;
     if (!(file instanceof File)) {
       // This is one statement, because under policies only the file of a visible row can be copied.
       const asking = insert(bind(file));
-      const sql = earlier ? `WITH gone AS (${remove(bind(earlier.id))}) ${asking}` : asking;
+      const sql = earlier ? `WITH gone AS (${this.#removal(bind(earlier.id))}) ${asking}` : asking;
       const { rows } = await client.sql(sql, params);
       return rows[0]?.id as string;
     }
     // A request with a file can have only one statement.
     const { rows } = await client.sql(insert("FILE('file')"), params, { files: { file } });
     const id = rows[0]?.id as string;
-    if (earlier) {
-      await client.sql(`${remove("$2")} AND coalesce(reply_to, id) < $3`, [chatId, earlier.id, id]);
-    }
+    if (earlier) await this.#remove(earlier.id, id);
     return id;
   }
 

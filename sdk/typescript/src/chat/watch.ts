@@ -25,6 +25,9 @@ export class QuestionDeleted extends Error {
   }
 }
 
+/** Ends the stream of a queued question, so that a watch can show the request that holds it up. */
+export class HeldUp extends Error {}
+
 /** Yields the changes of a chat from now on, and those of the answers in other chats. */
 export function changesOf(
   table: ChatTable,

@@ -129,6 +129,6 @@ impl SqlService {
 }
 
 fn has_many_values(call: &Call) -> bool {
-    let mut commas = call.body.iter().filter(|byte| **byte == b',');
+    let mut commas = memchr::memchr_iter(b',', &call.body);
     call.body.len() > INLINE_VALUES_MAX && commas.nth(INLINE_VALUES_MAX).is_some()
 }

@@ -17,7 +17,7 @@ use types::schema::Table;
 use crate::corrections::rewrite::slots::{Kind, Origin, Slot};
 use crate::corrections::syntax::params::{CAST_SLOT, SLOT};
 
-/// What the binder has been given and has found.
+/// The inputs and the findings of the binder.
 #[derive(Default)]
 pub struct Binding {
     /// The kind of each parameter.

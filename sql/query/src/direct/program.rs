@@ -87,7 +87,7 @@ pub enum Step {
     },
 }
 
-/// What the rows of a subquery stand for.
+/// The meaning of a subquery's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
     /// The value in its only row, or NULL.

@@ -43,7 +43,7 @@ const FIRST_ROWS: usize = 32;
 /// Rows or index entries.
 type Pairs<'p> = &'p mut dyn Iterator<Item = storage::Result<Pair>>;
 
-/// What all scans of an execution have read. Only visible rows count.
+/// The amounts that all scans of an execution have read. Only visible rows count.
 #[derive(Default)]
 pub struct Totals {
     rows: Cell<usize>,

@@ -145,6 +145,18 @@ pub fn long() -> Result<()> {
     BOUND.with_borrow_mut(|bound| bound.count(usize::MAX))
 }
 
+/// Announces about this many steps, without counting them. Brief work that cannot afford them stops
+/// now, so that less of it is done twice.
+///
+/// # Errors
+/// Those of [`long`].
+pub fn foresee(steps: usize) -> Result<()> {
+    BOUND.with_borrow_mut(|bound| match bound {
+        Bound::Brief { steps: left, .. } if *left <= steps => bound.count(usize::MAX),
+        _ => bound.count(0),
+    })
+}
+
 /// Returns true if the statement runs on a thread of its own, see [`until_cancelled`].
 pub fn has_own_thread() -> bool {
     BOUND.with_borrow(|bound| matches!(bound, Bound::Cancelled { .. }))

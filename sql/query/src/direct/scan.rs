@@ -37,6 +37,8 @@ use crate::tables::{lookups, ranges};
 
 /// Steps for finding the ranges of a scan.
 const SEARCH_STEPS: usize = 8;
+/// Steps that it usually takes to look up a row and to evaluate the query for it.
+const ROW_STEPS: usize = 16;
 /// Number of rows for which a batch has room at first.
 const FIRST_ROWS: usize = 32;
 
@@ -283,6 +285,7 @@ impl<'a> Cursor<'a> {
         let Some(found) = found.map_err(boxed)? else {
             return give_up();
         };
+        work::foresee(found.ranges.len() * ROW_STEPS).map_err(external)?;
         work::step(found.ranges.len()).map_err(external)?;
         let mut pairs = (found.ranges.iter()).flat_map(|of| read.scan(of, Direction::Forward));
         self.add_next(&mut pairs, usize::MAX).map(drop)

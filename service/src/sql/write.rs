@@ -388,7 +388,7 @@ impl<'c, 'a> Committer<'c, 'a> {
                 // a job.
                 (*turn, self.write_locks) = (None, None);
                 if let (true, Some(job)) = (planned.continues, planned.job) {
-                    let prepared = self.finish_job(job, Vec::new()).await;
+                    let prepared = Box::pin(self.finish_job(job, Vec::new())).await;
                     prepared.map_err(|error| at_end(error.into()))?;
                     return Ok(Attempt::Outdated);
                 }
@@ -455,7 +455,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         let mut results = planned.results;
         let (index, results) = match planned.job {
             Some(job) if !self.leaves_to(job, &mut results).await? => {
-                self.finish_job(job, results).await?
+                Box::pin(self.finish_job(job, results)).await?
             }
             _ => (applied.index, results),
         };
@@ -508,10 +508,8 @@ impl<'c, 'a> Committer<'c, 'a> {
         match planned {
             Ok(planned) => Ok(planned),
             Err(Unplanned { at, error, audits }) => {
-                self.cx
-                    .audit(audits, term)
-                    .await
-                    .map_err(|failure| (at, failure))?;
+                let written = Box::pin(self.cx.audit(audits, term)).await;
+                written.map_err(|failure| (at, failure))?;
                 Err((at, error.into()))
             }
         }

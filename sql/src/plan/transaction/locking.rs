@@ -38,7 +38,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, statement: &Statement) 
     // Forget the locks of an earlier attempt to plan the statement, which may have been
     // interrupted.
     drop(locks.take());
-    let mut plan = plan_part(context, statement).await?;
+    let mut plan = Box::pin(plan_part(context, statement)).await?;
     plan.expectations.extend(locks.expectations());
     Ok(plan)
 }

@@ -115,12 +115,11 @@ impl Consensus {
             return Ok(None);
         }
         let state = self.raft.snapshot().state;
-        let Some(limit) = log_limit(&*state)? else {
-            return Ok(None);
-        };
-        let account = self.catalog.user(&*state, actor)?;
-        let is_bound = account.is_none_or(|account| account.record.role == Role::User);
-        Ok(is_bound.then_some(limit))
+        // Accounts are in memory, and the limit is not.
+        match self.catalog.user(&*state, actor)? {
+            Some(account) if account.record.role != Role::User => Ok(None),
+            _ => log_limit(&*state),
+        }
     }
 }
 

@@ -18,6 +18,9 @@ use crate::tables::walk::Walk;
 
 /// Maximum number of postings of a lexeme that are read ahead.
 const AHEAD_MAX: usize = 512;
+/// A list reads this many keys for each seek since its last read, because an iterator costs as much
+/// as dozens of keys.
+const AHEAD_GROWTH: usize = 4;
 
 /// Finds the rows with the same leading values that may have some words.
 pub struct Postings {
@@ -206,7 +209,7 @@ impl List {
         if let Some(prefix) = self.prefix.take_if(|_| self.keys.is_empty()) {
             let mut range = KeyRange::prefix(&prefix);
             range.start.extend_from_slice(from);
-            let count = (2 * std::mem::take(&mut self.used)).clamp(2, AHEAD_MAX);
+            let count = (AHEAD_GROWTH * std::mem::take(&mut self.used)).clamp(2, AHEAD_MAX);
             let mut walk = Walk::new(Span::rows(vec![range]));
             walk.visit(read, count, &mut |key, _| {
                 self.keys.push_back(key[prefix.len()..].to_vec());

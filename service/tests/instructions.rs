@@ -33,7 +33,7 @@ use types::value::Value;
 
 /// The functions in the order in which they run, each with the instructions for one INSERT in the
 /// quick build.
-const BUDGET: [(&str, u64); 3] = [("plan", 96_700), ("encode", 8_400), ("apply", 49_400)];
+const BUDGET: [(&str, u64); 3] = [("plan", 43_000), ("encode", 8_400), ("apply", 49_400)];
 /// A count may exceed its budget by this much, because it depends a little on the versions of Rust
 /// and of the C library, and on the processor.
 const TOLERANCE_PERCENT: u64 = 10;

@@ -59,3 +59,8 @@ pub const POSTING_KEY_MAX_BYTES: usize = 512;
 pub const ROW_POSTINGS_MAX_BYTES: usize = 8 * MIB;
 /// A cached chunk counts as at least this size, because it takes a block of the disk.
 pub const CACHED_CHUNK_MIN_BYTES: u64 = 4_096;
+/// Maximum memory for the rows that were looked up last. They get a sixteenth of the state's cache.
+/// Beyond: the oldest ones are dropped.
+pub const RECENT_ROWS_MAX_BYTES: usize = 32 * MIB;
+/// Largest of those rows, with its key. Beyond: every lookup asks RocksDB.
+pub const RECENT_ROW_MAX_BYTES: usize = 2 * 1024;

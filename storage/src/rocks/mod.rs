@@ -12,6 +12,7 @@ mod deleted;
 mod errors;
 mod format;
 mod options;
+mod recent_rows;
 mod scan;
 mod snapshot;
 mod steps;
@@ -31,6 +32,7 @@ use self::copies::Copies;
 use self::deleted::DeletedRanges;
 use self::errors::{database_error, open_error};
 pub use self::options::open_files_max;
+use self::recent_rows::RecentRows;
 pub use self::scan::continue_scan;
 use self::scan::{Pairs, Source};
 pub use self::steps::count_deleted_keys_read;
@@ -38,7 +40,7 @@ use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Snapshot, Usage
 use crate::error::{Error, Result};
 use crate::files::{sync_dir, sync_parent};
 use crate::keys::{Family, Kind};
-use crate::limits::{LOG_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES};
+use crate::limits::{LOG_BLOCK_CACHE_BYTES, RECENT_ROWS_MAX_BYTES, SCRATCH_MEMORY_BYTES};
 
 /// The purpose of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +64,10 @@ pub struct RocksEngine {
 /// An open database.
 struct Database {
     db: DB,
-    /// Copies in memory of some keys, for the state only.
+    /// Copies in memory of some keys, for the state only. Their lock keeps snapshots from being
+    /// taken during a write, as `recent_rows` needs.
     copies: Option<Copies>,
+    recent_rows: RecentRows,
     deleted: DeletedRanges,
     cache_bytes: usize,
     role: Role,
@@ -105,13 +109,18 @@ impl RocksEngine {
 
     fn open(dir: &Path, role: Role, cache_bytes: usize) -> Result<RocksEngine> {
         format::prepare(dir, role)?;
-        let families = options::families(role, cache_bytes);
+        let rows_bytes = match role {
+            Role::State => RECENT_ROWS_MAX_BYTES.min(cache_bytes / 16),
+            Role::Log | Role::Scratch => 0,
+        };
+        let families = options::families(role, cache_bytes - rows_bytes);
         let db = DB::open_cf_descriptors(&options::database(role), dir, families)
             .map_err(|e| open_error(dir, &e))?;
         tables::check_sizes(&db, dir)?;
         let mut database = Database {
             db,
             copies: None,
+            recent_rows: RecentRows::new(rows_bytes),
             deleted: DeletedRanges::default(),
             cache_bytes,
             role,
@@ -206,7 +215,10 @@ impl Database {
             written.map_err(|e| database_error("write", &e))
         };
         match &self.copies {
-            Some(copies) => copies.write(ops, commit)?,
+            Some(copies) => copies.write(ops, || {
+                self.recent_rows.forget(ops);
+                commit()
+            })?,
             None => commit()?,
         }
         for op in ops {

@@ -38,22 +38,26 @@ pub(super) struct OwnedSnapshot {
     options: OnceLock<ReadOptions>,
     /// The in-memory copies of some keys; none for the log's database.
     copies: Option<CopiesView>,
+    /// The number of its last write, if it uses the cache of rows.
+    last_write: Option<u64>,
 }
 
 impl OwnedSnapshot {
     pub(super) fn of(database: &Arc<Database>) -> OwnedSnapshot {
         let take = || Cell::new(Arc::clone(database), |database| database.db.snapshot());
-        let (cell, copies) = match &database.copies {
+        let (cell, copies, last_write) = match &database.copies {
             Some(copies) => {
-                let (cell, view) = copies.with_snapshot(take);
-                (cell, Some(view))
+                let numbered = || (take(), database.recent_rows.last_write());
+                let ((cell, last_write), view) = copies.with_snapshot(numbered);
+                (cell, Some(view), Some(last_write))
             }
-            None => (take(), None),
+            None => (take(), None, None),
         };
         OwnedSnapshot {
             cell,
             options: OnceLock::new(),
             copies,
+            last_write,
         }
     }
 
@@ -79,8 +83,14 @@ impl Read for OwnedSnapshot {
             options
         });
         let database = self.cell.borrow_owner();
-        let found = (database.db).get_cf_opt(database.family_of(key)?, key, options);
-        found.map_err(|e| database_error("read", &e))
+        let read = || {
+            let found = (database.db).get_cf_opt(database.family_of(key)?, key, options);
+            found.map_err(|e| database_error("read", &e))
+        };
+        match self.last_write {
+            Some(last_write) => database.recent_rows.get(last_write, key, read),
+            None => read(),
+        }
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

@@ -182,7 +182,7 @@ fn a_row_has_the_times_the_steps_and_the_dead_letter_of_its_attempt() {
     for statements in [
         &["NACK {M} WITH (error = 'slow')"][..],
         &[
-            "STEP {M} NAME 'plan' RESULT '1'",
+            "STEP {M} NAME 'plan' RESULT '1' NOTE 'quick'",
             "NACK {M} WITH (error = 'down')",
             "REDRIVE dead",
         ],
@@ -204,11 +204,12 @@ fn a_row_has_the_times_the_steps_and_the_dead_letter_of_its_attempt() {
         ]
     );
     let second = "SELECT attempt, queued_at, outcome, error, steps -> 0 ->> 'name',
-        steps -> 0 ->> 'state', steps -> 0 ->> 'at', dead_letter_topic, dead_letter_partition,
-        dead_letter_offset, redriven_at FROM system.deliveries WHERE delivery_id = 2";
+        steps -> 0 ->> 'state', steps -> 0 ->> 'at', steps -> 0 ->> 'note', dead_letter_topic,
+        dead_letter_partition, dead_letter_offset, redriven_at
+        FROM system.deliveries WHERE delivery_id = 2";
     assert_eq!(
         chat.rows(second),
-        ["2 00:02Z dead_letter down plan done 00:04Z demo.dead 0 0 00:06Z"]
+        ["2 00:02Z dead_letter down plan done 00:04Z quick demo.dead 0 0 00:06Z"]
     );
     chat.assert_sound();
 
@@ -483,7 +484,10 @@ fn a_purge_leaves_no_key_error_or_step_of_its_user() {
     chat.ask("bob", "'b'", 1);
     chat.attempt("ACK {M}");
     chat.ask("ann", "'secret key'", 1);
-    chat.attempt("STEP {M} NAME 'secret step' RESULT '1'; NACK {M} WITH (error = 'secret error')");
+    chat.attempt(
+        "STEP {M} NAME 'secret step' RESULT '1' NOTE 'secret note';
+         NACK {M} WITH (error = 'secret error')",
+    );
     chat.lease();
     let kinds_with_secrets = |chat: &Chat| {
         let is_secret = |bytes: &[u8]| bytes.windows(6).any(|part| part == b"secret");

@@ -221,6 +221,9 @@ pub struct Delivery {
     /// need not run SHOW STEPS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_steps: Option<bool>,
+    /// With a group: true if all nodes support the NOTE of a STEP. Absent otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step_notes: Option<bool>,
     /// Log index of the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,

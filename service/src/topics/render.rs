@@ -10,10 +10,10 @@ use storage::keys::steps;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
-use types::Result;
 use types::grant::Privilege;
 use types::ids::TableId;
 use types::schema::{Column, PayloadMode, RowOp};
+use types::{Feature, Result};
 use wire::results::SchemaField;
 use wire::topics::{DeadLetter, Deliveries, Delivery, Op, Parent, Payload, PayloadFormat};
 
@@ -40,6 +40,8 @@ impl TopicService {
             reading.partition,
         );
         let (mut schemas, mut shown) = (Schemas::default(), BTreeMap::new());
+        let has_notes =
+            self.consensus.raft().common_apply_version() >= Some(Feature::StepNotes.version());
         let render = |fetched: &Fetched| -> storage::Result<Delivery> {
             let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
             if let Some(user) = format.types_for
@@ -50,6 +52,7 @@ impl TopicService {
             if let Some(group) = &reading.group {
                 let head = steps::head(reading.topic.id, group, reading.partition, fetched.offset);
                 delivery.has_steps = Some(reading.view.state.get(&head)?.is_some());
+                delivery.step_notes = has_notes.then_some(true);
             }
             Ok(delivery)
         };
@@ -161,6 +164,7 @@ fn rendered(
         },
         deliveries: Some(fetched.deliveries).filter(|n| *n > 0),
         has_steps: None,
+        step_notes: None,
         index: Some(message.version.index),
         dead_letter: dead_letter(&message)?,
         writer: Some(notes.writer).filter(|writer| !writer.is_empty()),

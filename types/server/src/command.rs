@@ -462,6 +462,7 @@ impl CommandKind {
             CatchUp(_) => Feature::SearchIndexes.version(),
             CountMessages(_) => Feature::MessageLimits.version(),
             Wait(wait) if !wait.others.is_empty() => Feature::SeveralWaits.version(),
+            StoreStep(step) if !step.note.is_empty() => Feature::StepNotes.version(),
             StoreStep(_) | Wait(_) | Notify(_) => Feature::Steps.version(),
             Relay(_) => u32::MAX,
         }

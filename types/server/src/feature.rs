@@ -226,4 +226,6 @@ features! {
     Tenants = 14,
     /// The policies of topics.
     TopicPolicies = 14,
+    /// The `note` of a `StoreStep`.
+    StepNotes = 14,
 }

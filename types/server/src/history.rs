@@ -143,6 +143,9 @@ pub struct StepTime {
     /// The child, if the step has spawned one.
     #[prost(message, optional, tag = "4")]
     pub child: Option<JobPlace>,
+    /// The note of a step, or empty.
+    #[prost(string, tag = "5")]
+    pub note: String,
 }
 
 /// A stored histogram of durations, with the buckets of [`TIMING_BOUNDS_US`].
@@ -201,6 +204,7 @@ mod tests {
                 state: StepState::Waiting.into(),
                 at: 4,
                 child: None,
+                note: "n".to_owned(),
             }],
             steps_omitted: 13,
             traceparent: "t".to_owned(),
@@ -213,7 +217,7 @@ mod tests {
             parent: None,
         };
         let frozen = b"\x08\x01\x10\x02\x1a\x01u\x22\x01k\x28\x05\x32\x01w\x38\x07\x40\x08\x48\x09\
-                       \x50\x07\x5a\x01x\x62\x07\x0a\x01s\x10\x03\x18\x04\x68\x0d\x72\x01t\
+                       \x50\x07\x5a\x01x\x62\x0a\x0a\x01s\x10\x03\x18\x04\x2a\x01n\x68\x0d\x72\x01t\
                        \x7a\x06\x08\x01\x10\x02\x18\x03\x80\x01\x10";
         assert_eq!(delivery.encode_to_vec(), frozen);
         let name = |number| DeliveryOutcome::try_from(number).ok()?.as_str();

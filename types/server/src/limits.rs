@@ -200,6 +200,8 @@ pub const NACK_ERROR_MAX_BYTES: usize = 4 * KIB;
 
 /// Longest name of a step, a wait or a signal. Beyond: 400 `INVALID_INPUT`.
 pub const STEP_NAME_MAX_BYTES: usize = 256;
+/// Longest note of a step. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEP_NOTE_MAX_BYTES: usize = 200;
 /// Largest result of a step, as JSON. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const STEP_RESULT_MAX_BYTES: usize = MIB;
 /// Longest timeout of a wait: 366 days. Beyond: 400 `INVALID_INPUT`.

@@ -14,7 +14,7 @@ use client::{Client, RequestOptions};
 use cluster_tests::digests::{assert_same_state, clients, same};
 use cluster_tests::load::{Load, Table};
 use cluster_tests::release::Release;
-use cluster_tests::{Cluster, binary, sound, wait};
+use cluster_tests::{Cluster, User, binary, sound, wait};
 use serde_json::json;
 
 use crate::messages::steps::{SCHEMA, lease};
@@ -173,22 +173,10 @@ async fn new_time_zones_apply_once_all_members_have_them() {
     sound::assert_sound(&cluster).await;
 }
 
-#[tokio::test]
-async fn a_group_of_the_older_build_has_tenants_and_priorities_after_the_upgrade() {
-    let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier(OLD));
-    cluster.bootstrap().await;
-    let root = cluster.root().await;
-    root.ok(&SCHEMA.replace("{ns}", "public")).await;
-    root.ok("INSERT INTO public.asked VALUES (1, '7')").await;
-    let new = [
-        "PUBLISH INTO public.work (payload, tenant, priority) VALUES ('1', 'a', 4), ('1', 'a', 2)",
-        "ALTER TOPIC public.work ADD SOURCE public.asked ON DELETE PRIORITY (1)",
-        "CREATE POLICY closed ON TOPIC public.work USING (false)",
-        "CREATE CONSUMER GROUP 'capped' ON public.work WITH (max_in_flight_per_tenant = 1)",
-    ];
+/// Upgrades three nodes. Each statement must be refused until the last one, and succeed then.
+async fn upgrade_refusing(cluster: &mut Cluster, root: &User, new: &[&str]) {
+    let first = cluster.ids().await[0];
     for node in 0..3 {
-        let first = cluster.ids().await[0];
         for sql in new.iter().filter(|_| node > 0) {
             cluster.client().transfer_leader(first).await.unwrap();
             let reply = root.sql_on(&cluster.urls()[0], sql, &[]).await;
@@ -203,6 +191,29 @@ async fn a_group_of_the_older_build_has_tenants_and_priorities_after_the_upgrade
         let succeeds = async || (root.sql(sql).await.status == 200).then_some(());
         wait::until(sql, Duration::from_secs(60), succeeds).await;
     }
+}
+
+#[tokio::test]
+async fn a_group_of_the_older_build_has_tenants_priorities_and_notes_after_the_upgrade() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.bootstrap().await;
+    let root = cluster.root().await;
+    root.ok(&SCHEMA.replace("{ns}", "public")).await;
+    root.ok("INSERT INTO public.asked VALUES (1, '7')").await;
+    root.ok("CREATE NAMESPACE other").await;
+    root.ok(&SCHEMA.replace("{ns}", "other")).await;
+    root.ok("INSERT INTO other.asked VALUES (1, '7')").await;
+    let job = lease(&root, "other").await;
+    let noted = format!("STEP {job} NAME 'a' RESULT 1 NOTE 'b'");
+    let new = [
+        noted.as_str(),
+        "PUBLISH INTO public.work (payload, tenant, priority) VALUES ('1', 'a', 4), ('1', 'a', 2)",
+        "ALTER TOPIC public.work ADD SOURCE public.asked ON DELETE PRIORITY (1)",
+        "CREATE POLICY closed ON TOPIC public.work USING (false)",
+        "CREATE CONSUMER GROUP 'capped' ON public.work WITH (max_in_flight_per_tenant = 1)",
+    ];
+    upgrade_refusing(&mut cluster, &root, &new).await;
     for (group, expected) in [("g", "201"), ("capped", "20")] {
         let mut order = String::new();
         let consume = format!("CONSUME FROM public.work GROUP '{group}' LIMIT 1");
@@ -219,7 +230,7 @@ async fn a_job_of_the_older_build_has_children_and_a_cap_after_the_upgrade() {
     let mut cluster = Cluster::describe(3, &[]);
     cluster.set_server(binary::of_full_tier(F516A101));
     cluster.bootstrap().await;
-    let (root, first) = (cluster.root().await, cluster.ids().await[0]);
+    let root = cluster.root().await;
     root.ok(&SCHEMA.replace("{ns}", "public")).await;
     root.ok("INSERT INTO public.asked VALUES (1, '7')").await;
     let parent = lease(&root, "public").await;
@@ -229,21 +240,7 @@ async fn a_job_of_the_older_build_has_children_and_a_cap_after_the_upgrade() {
         format!("{alter} (max_in_flight_per_user = 1)"),
         format!("{alter} (max_per_second = 99.5)"),
     ];
-    for node in 0..3 {
-        for sql in new.iter().filter(|_| node > 0) {
-            cluster.client().transfer_leader(first).await.unwrap();
-            let reply = root.sql_on(&cluster.urls()[0], sql, &[]).await;
-            let said = reply.body.to_string();
-            assert!(said.contains("UPGRADE_PENDING"), "{sql}: {said}");
-        }
-        assert!(cluster.nodes_mut()[node].terminate().await.success());
-        cluster.nodes_mut()[node].set_server(None);
-        cluster.restart(&[node]).await;
-    }
-    for sql in &new {
-        let succeeds = async || (root.sql(sql).await.status == 200).then_some(());
-        wait::until(sql, Duration::from_secs(60), succeeds).await;
-    }
+    upgrade_refusing(&mut cluster, &root, &new.each_ref().map(String::as_str)).await;
     let at_cap = root.cells("CONSUME FROM public.work GROUP 'g'").await;
     assert_eq!(at_cap, json!([]));
     let join = |job: &str| format!(r#"WAIT {job} NAME 'all' WITH (children = '["a"]')"#);

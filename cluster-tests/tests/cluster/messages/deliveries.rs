@@ -21,8 +21,14 @@ async fn attempts_are_the_same_on_all_nodes_after_a_failover_and_after_a_restore
     root.ok(&format!("NACK {first} WITH (error = 'slow')"))
         .await;
     let second = lease(&root, "public").await;
-    root.ok(&format!("STEP {second} NAME 'plan' RESULT '1'"))
-        .await;
+    let step = format!("STEP {second} NAME $1 RESULT NULL NOTE $2");
+    let note = "é".repeat(100);
+    let long = root.sql_params(&step, json!(["plan", format!("{note}.")]));
+    let said = long.await.body.to_string();
+    assert!(said.contains("has 201 bytes, which exceeds"), "{said}");
+    for params in [json!(["plan", note]), json!(["plain", null])] {
+        root.sql_params(&step, params).await.results();
+    }
     root.ok(&format!("ACK {second}")).await;
 
     let history = root.rows(HISTORY).await;
@@ -39,7 +45,9 @@ async fn attempts_are_the_same_on_all_nodes_after_a_failover_and_after_a_restore
         .query(lookup, &[&"root", &"7", &0_i32, &0_i64])
         .await
         .unwrap();
-    assert_eq!(rows[1].get::<_, Value>("steps")[0]["name"], "plan");
+    let steps = rows[1].get::<_, Value>("steps");
+    assert_eq!([&steps[0]["name"], &steps[0]["note"]], ["plan", &note]);
+    assert_eq!(steps[1].get("note"), None);
     assert!(rows[1].get::<_, SystemTime>("ended_at") > SystemTime::UNIX_EPOCH);
 
     for url in &urls {

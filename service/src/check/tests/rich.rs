@@ -271,6 +271,7 @@ impl Database {
                 message,
                 name,
                 result,
+                note: "a note".to_owned(),
             }),
             CommandKind::Notify(notify("low", Some(signal))),
             CommandKind::Notify(notify("high", None)),

@@ -18,7 +18,8 @@ use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, Spawn,
 use types::grant::Privilege;
 use types::ids::{LogIndex, TopicId};
 use types::limits::{
-    SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS,
+    SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_NOTE_MAX_BYTES, STEP_RESULT_MAX_BYTES,
+    WAIT_MAX_MS,
 };
 use types::schema::{Role, Topic};
 use types::{Error, ErrorCode, SqlState};
@@ -90,11 +91,20 @@ pub(in crate::plan) fn step(context: &Context<'_>, step: &statement::StoreStep) 
     let (topic, message) = leased(context, &step.message, "STEP")?;
     let name = step_name(context, &step.name, "name of a step")?;
     let limit = ("result of a step", STEP_RESULT_MAX_BYTES);
+    let note = optional(context, step.note.as_ref(), "note of a step")?.unwrap_or_default();
+    if note.len() > STEP_NOTE_MAX_BYTES {
+        let message = format!(
+            "the note of a step has {} bytes, which exceeds the limit of {STEP_NOTE_MAX_BYTES} bytes",
+            note.len()
+        );
+        return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
+    }
     let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::StoreStep(StoreStep {
         message,
         name,
         result: json_text(context, Some(&step.result), limit)?,
+        note,
     }));
     Ok(draft.into_plan(Answer::done("Step stored"))?)
 }

@@ -39,10 +39,16 @@ fn name(tokens: &mut Tokens<'_>) -> Result<Given<String>> {
 pub(super) fn step(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let (message, name) = (leased_message(tokens)?, name(tokens)?);
     tokens.expect_words(&["RESULT"])?;
+    let result = given_value(tokens)?;
+    let note = match tokens.take_words(&["NOTE"]) && !tokens.take_words(&["NULL"]) {
+        true => Some(tokens.given_string("a note")?),
+        false => None,
+    };
     Ok(Statement::StoreStep(Box::new(StoreStep {
         message,
         name,
-        result: given_value(tokens)?,
+        result,
+        note,
     })))
 }
 
@@ -161,9 +167,9 @@ mod tests {
     fn every_value_can_be_a_parameter() {
         for (text, kind, types) in [
             (
-                "STEP t GROUP $1 LEASE $2 OFFSET $3 NAME $4 RESULT $5",
+                "STEP t GROUP $1 LEASE $2 OFFSET $3 NAME $4 RESULT $5 NOTE $6",
                 "STEP",
-                vec![Text, Text, BigInt, Text, Json],
+                vec![Text, Text, BigInt, Text, Json, Text],
             ),
             (
                 "SHOW STEPS a.t GROUP $1 LEASE $2",

@@ -253,7 +253,11 @@ impl Statement {
     fn params_of_steps(&self) -> Vec<Option<(usize, DataType)>> {
         match self {
             Statement::StoreStep(step) => {
-                let more = [step.name.param(TEXT), step.result.param(JSON)];
+                let more = [
+                    step.name.param(TEXT),
+                    step.result.param(JSON),
+                    optional(step.note.as_ref(), TEXT),
+                ];
                 step.message.params(&more)
             }
             Statement::Spawn(of) => {

@@ -27,6 +27,8 @@ pub struct StoreStep {
     pub name: Given<String>,
     /// RESULT: its result, as JSON.
     pub result: GivenValue,
+    /// NOTE: a text for the history.
+    pub note: Option<Given<String>>,
 }
 
 /// A SPAWN statement.

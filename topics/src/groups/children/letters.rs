@@ -20,7 +20,7 @@ use crate::groups::queue::records::Place;
 use crate::groups::record;
 use crate::groups::steps::stored::{self, Head, dead_child, head_key, outcome_bytes};
 
-/// What a dead child keeps of its link. Its message has the rest.
+/// The part of its link that a dead child keeps. Its message has the rest.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Parent {
     /// See [`Link::letter`].

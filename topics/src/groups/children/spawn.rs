@@ -58,7 +58,7 @@ fn run(batch: &mut Batch, at: ApplyContext, command: &Spawn) -> Result<(), Comma
     }
     step.child = Some(Box::new(child));
     stored.add(&step);
-    finish(batch, at, &held, stored, &[step])?;
+    finish(batch, at, &held, stored, &[step], "")?;
     if held.is_cancelled {
         return Ok(());
     }

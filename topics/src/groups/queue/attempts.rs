@@ -101,8 +101,9 @@ impl Index<'_> {
         Ok(())
     }
 
-    /// Adds steps or waits that have just got their state to the last attempt at an item.
-    pub fn record_steps(&mut self, offset: Offset, steps: &[Step]) -> Result<()> {
+    /// Adds steps or waits that have just got their state to the last attempt at an item. Each
+    /// gets the note.
+    pub fn record_steps(&mut self, offset: Offset, steps: &[Step], note: &str) -> Result<()> {
         let number = self.get(offset)?.map_or(0, |item| item.delivery);
         let now = self.at.wall_time;
         self.change_delivery(number, |delivery| {
@@ -119,6 +120,7 @@ impl Index<'_> {
                         state,
                         at,
                         child,
+                        note: note.to_owned(),
                     });
                 } else {
                     delivery.steps_omitted = delivery.steps_omitted.saturating_add(1);

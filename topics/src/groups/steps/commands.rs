@@ -2,7 +2,7 @@
 
 use storage::{Batch, Read, purges};
 use types::command::{LeasedMessage, StoreStep};
-use types::limits::{STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES};
+use types::limits::{STEP_NAME_MAX_BYTES, STEP_NOTE_MAX_BYTES, STEP_RESULT_MAX_BYTES};
 use types::outcome::CommandResult;
 use types::steps::Step;
 use types::{Error, ErrorCode, SqlState};
@@ -48,10 +48,11 @@ fn run_step(
     command: &StoreStep,
 ) -> Result<CommandResult, CommandFailure> {
     check_size("result of a step", &command.result, STEP_RESULT_MAX_BYTES)?;
+    check_size("note of a step", &command.note, STEP_NOTE_MAX_BYTES)?;
     let (held, mut stored, mut step) = begin_step(batch, at, &command.message, &command.name)?;
     step.result.clone_from(&command.result);
     stored.add(&step);
-    finish(batch, at, &held, stored, &[step])?;
+    finish(batch, at, &held, stored, &[step], &command.note)?;
     Ok(CommandResult::Done)
 }
 
@@ -93,20 +94,21 @@ pub(super) fn open<'a>(
     Ok((held, stored))
 }
 
-/// Stores the records, and adds these steps or waits to the history.
+/// Stores the records, and adds these steps or waits to the history, with a note.
 pub fn finish(
     batch: &mut Batch,
     at: ApplyContext,
     held: &Held<'_>,
     stored: Stored,
     steps: &[Step],
+    note: &str,
 ) -> Result<(), CommandFailure> {
     stored.check_limits()?;
     if stored.is_new {
         held.note_steps(batch, at)?;
     }
     stored.finish(batch);
-    Ok(held.record(batch, at, steps)?)
+    Ok(held.record(batch, at, steps, note)?)
 }
 
 /// Returns `INVALID_INPUT` if the name of a step, a wait or a signal is empty or too long.
@@ -119,14 +121,14 @@ pub fn check_name(what: &str, name: &str) -> Result<(), CommandFailure> {
     }
 }
 
-/// Returns `VALUE_TOO_LARGE` if a JSON text has more than `max` bytes.
-pub fn check_size(what: &str, json: &str, max: usize) -> types::Result<()> {
-    if json.len() <= max {
+/// Returns `VALUE_TOO_LARGE` if a text has more than `max` bytes.
+pub fn check_size(what: &str, text: &str, max: usize) -> types::Result<()> {
+    if text.len() <= max {
         return Ok(());
     }
     let message = format!(
         "the {what} has {} bytes, which exceeds the limit of {max} bytes; store it in a row",
-        json.len()
+        text.len()
     );
     Err(Error::new(ErrorCode::ValueTooLarge, message))
 }

@@ -94,12 +94,13 @@ impl<'a> Held<'a> {
         batch: &mut Batch,
         at: ApplyContext,
         steps: &[Step],
+        note: &str,
     ) -> storage::Result<()> {
         let Some(options) = self.options.as_ref().filter(|of| of.keeps_history()) else {
             return Ok(());
         };
         let mut index = Index::open(batch, at, self.place, options)?;
-        index.record_steps(self.offset, steps)?;
+        index.record_steps(self.offset, steps, note)?;
         index.finish().map(drop)
     }
 

@@ -84,10 +84,10 @@ fn run(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step, Comm
     }
     let deadline = waits.iter().map(|wait| wait.lease_time).min();
     if let Some(deadline) = deadline.filter(|_| is_waiting(&step)) {
-        finish(batch, at, &held, stored, &waits)?;
+        finish(batch, at, &held, stored, &waits, "")?;
         held.wait_until(batch, at, deadline)?;
     } else {
-        finish(batch, at, &held, stored, std::slice::from_ref(&step))?;
+        finish(batch, at, &held, stored, std::slice::from_ref(&step), "")?;
     }
     Ok(step)
 }

@@ -33,6 +33,9 @@ pub struct StoreStep {
     /// The result, as JSON.
     #[prost(string, tag = "3")]
     pub result: String,
+    /// A text that only the history keeps, or empty.
+    #[prost(string, tag = "4")]
+    pub note: String,
 }
 
 /// Stores a step that appends a child of its message. It has the refusals of [`StoreStep`].
@@ -207,7 +210,13 @@ mod tests {
             message: message.clone(),
             name: "n".to_owned(),
             result: "1".to_owned(),
+            note: String::new(),
         };
+        let noted = StoreStep {
+            note: "x".to_owned(),
+            ..step.clone()
+        };
+        assert!(noted.encode_to_vec().ends_with(b"\x1a\x011\x22\x01x"));
         assert_eq!(
             bytes(CommandKind::StoreStep(step)),
             b"\xda\x01\x12\x0a\x0a\x08\x01\x12\x01g\x1a\x01l\x20\x00\x12\x01n\x1a\x011"

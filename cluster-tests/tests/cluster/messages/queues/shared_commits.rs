@@ -156,6 +156,6 @@ async fn a_delivery_says_whether_its_message_has_steps() {
     let commits = [json!({"idempotency_key": "a", "request": ack})];
     let lines = Lines::open(&root, &cluster.urls()[0], &commits).await;
     let next = &lines.sorted().await[0]["response"]["next"]["messages"][0];
-    assert_eq!(next["has_steps"], false);
+    assert_eq!([&next["has_steps"], &next["step_notes"]], [false, true]);
     assert_eq!(next["payload"]["msg"], "x".repeat(100_000));
 }

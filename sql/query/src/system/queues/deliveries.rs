@@ -145,6 +145,9 @@ fn steps(steps: &[StepTime]) -> Value {
         if let Some(child) = &step.child {
             shown["child"] = child.json().parse().unwrap_or_default();
         }
+        if !step.note.is_empty() {
+            shown["note"] = step.note.as_str().into();
+        }
         shown
     });
     Value::Json(shown.collect::<serde_json::Value>().to_string())

@@ -70,6 +70,7 @@ impl Queue {
             message,
             name: name.to_owned(),
             result: result.to_owned(),
+            note: String::new(),
         };
         let stored = self.checked(|batch, at| groups::store_step(batch, at, &command));
         stored.map(drop)
@@ -369,6 +370,7 @@ fn steps_and_waits_beyond_their_limits_are_refused() {
                 message: first(&grant),
                 name: name.to_string(),
                 result: result.to_owned(),
+                note: String::new(),
             };
             let store = |batch: &mut Batch, at| groups::store_step(batch, at, &command);
             ordered.world.apply(1, store).is_ok()

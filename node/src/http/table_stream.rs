@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Query, State};
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::Response;
 use futures::stream::FuturesUnordered;
@@ -15,7 +15,7 @@ use futures::{FutureExt, StreamExt};
 use service::admission::Credential;
 use service::live::{
     FOLLOW_ROWS, FOLLOW_TABLES, FollowQuery, Opening, SubscribeRequest, TableSubscription,
-    TablesStreamRequest,
+    TablesStreamQuery, TablesStreamRequest, Together,
 };
 use service::readiness::Readiness;
 use tokio::sync::{Mutex, mpsc};
@@ -27,7 +27,7 @@ use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};
-use super::routes::{Named, Parameters, topic_query};
+use super::routes::{Named, Parameters, bad_url, topic_query};
 use super::table_events::{encoded, error_event};
 use crate::limits::LIVE_KEEP_ALIVE_MS;
 
@@ -78,6 +78,7 @@ pub async fn stream(
 pub async fn several(
     State(front): State<Front>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    query: Parameters,
     uri: Uri,
     headers: HeaderMap,
     body: Body,
@@ -88,6 +89,10 @@ pub async fn several(
         headers,
         peer,
     };
+    let query = query.map_err(|rejection| bad_url(&rejection));
+    let query = query.map(|Query(pairs)| TablesStreamQuery {
+        together: (pairs.into_iter()).find_map(|(name, all)| (name == "together").then_some(all)),
+    });
     let content = Content::Stream(body);
     let opened = front.open_stream_of(&incoming, None, content, |edge, call, slot| {
         // Box this future, because the connection would keep its memory.
@@ -95,12 +100,15 @@ pub async fn several(
             let sql = edge.dispatcher.sql();
             let request: TablesStreamRequest = sql.read_body(&call, |call| call.json()).await?;
             let openings = edge.dispatcher.open(*call, request).await?;
+            let positions = query?.positions(openings.subscriptions.len())?;
+            let together = Together::default();
             // The request keeps its slot until all of its subscriptions have opened.
             let slot = Arc::new(slot);
             let each_bytes = head_bytes / openings.subscriptions.len();
             let numbered = |(number, opening): (usize, Opening)| {
                 let slot = Arc::clone(&slot);
-                let opening = opening.map(move |opened| opened?.with_head(each_bytes));
+                let others = positions.contains(&number).then(|| together.clone());
+                let opening = opening.map(move |it| it?.with_others(others).with_head(each_bytes));
                 (Some(number), opening.inspect(move |_| drop(slot)).boxed())
             };
             let all = openings.subscriptions.into_iter().enumerate().map(numbered);

@@ -6,7 +6,8 @@
 //! where it starts, [`read`] returns its next events, and
 //! [`logs`] keeps the change logs that it reads. [`several`] opens many with one request.
 //! [`sets`] finds changes of membership, after which [`growth`] sends the newly admitted rows.
-//! [`watch`] wakes it, with the help of [`fan_out`].
+//! [`watch`] wakes it, with the help of [`fan_out`], and [`together`] does after a commit of another
+//! subscription.
 
 mod begin;
 mod events;
@@ -20,6 +21,7 @@ mod sets;
 mod several;
 mod subscriber;
 mod subscription;
+mod together;
 mod watch;
 
 pub use sql::LiveSelect;
@@ -31,5 +33,8 @@ pub use self::logs::Follow;
 pub(crate) use self::logs::due_writes;
 pub use self::position::{EventId, EventIds};
 pub use self::service::LiveService;
-pub use self::several::{FOLLOW_TABLES, Opening, Openings, TableSubscription, TablesStreamRequest};
+pub use self::several::{
+    FOLLOW_TABLES, Opening, Openings, TableSubscription, TablesStreamQuery, TablesStreamRequest,
+};
 pub use self::subscription::{FOLLOW_ROWS, FollowQuery, SubscribeRequest, Subscription};
+pub use self::together::Together;

@@ -1,12 +1,14 @@
 //! Opens several subscriptions with one request, so that they can share a stream.
 
+use std::collections::BTreeSet;
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use sql::LiveSelect;
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::begin::Start;
 use super::position::EventId;
@@ -22,11 +24,33 @@ pub const FOLLOW_TABLES: &Operation = &Operation {
     number: 61,
     name: "tables_stream",
     summary: "Stream several subscriptions to tables as server-sent events",
-    routes: &[Route::post(wire::paths::TABLES_STREAM)],
+    routes: &[Route::post(wire::paths::TABLES_STREAM).query::<TablesStreamQuery>()],
     access: Access::AnyUser,
     served_by: ServedBy::ThisNode,
     retry: Retry::IfNotApplied,
 };
+
+/// Query parameters of a stream with several subscriptions. They are not part of the body, because
+/// nodes of earlier releases refuse unknown fields there.
+#[derive(IntoParams)]
+pub struct TablesStreamQuery {
+    /// Positions of subscriptions, with commas between them. After a commit of one of them, the
+    /// others send `ready` again.
+    pub together: Option<String>,
+}
+
+impl TablesStreamQuery {
+    /// Returns the positions in `together`, or INVALID_INPUT for one that is not below `count`.
+    pub fn positions(&self, count: usize) -> Result<BTreeSet<usize>> {
+        let texts = self.together.iter().flat_map(|all| all.split(','));
+        let position = |text: &str| text.parse::<usize>().ok().filter(|at| *at < count);
+        let positions: Option<BTreeSet<usize>> = texts.map(position).collect();
+        positions.ok_or_else(|| {
+            let message = format!("together must be numbers below {count}, separated by commas");
+            Error::new(ErrorCode::InvalidInput, message)
+        })
+    }
+}
 
 /// The subscriptions of one stream.
 #[derive(Deserialize, ToSchema)]

@@ -17,6 +17,7 @@ use super::growth;
 use super::read::{Found, Reached, TOO_OLD};
 use super::service::{LiveService, briefly};
 use super::subscriber::{Progress, Sets, Subscriber};
+use super::together::Together;
 use crate::consensus::{View, too_late};
 use crate::gather::gathered;
 use crate::handler::{CallContext, OpensStream};
@@ -82,6 +83,7 @@ impl OpensStream for SubscribeRequest {
 pub struct Subscription {
     subscriber: Subscriber,
     progress: Progress,
+    together: Option<Together>,
 }
 
 impl Subscription {
@@ -96,7 +98,20 @@ impl Subscription {
         Ok(Subscription {
             progress: begun.await.map_err(forbidden)?,
             subscriber,
+            together: None,
         })
+    }
+
+    /// Lets the subscription send `ready` again after the commits of the others in `together`.
+    #[must_use]
+    pub fn with_others(self, together: Option<Together>) -> Subscription {
+        Subscription { together, ..self }
+    }
+
+    /// Returns its place among the others, unless its table is in memory and so has no commits.
+    fn together(&self) -> Option<&Together> {
+        let is_durable = self.progress.watch.relayed.is_none();
+        self.together.as_ref().filter(|_| is_durable)
     }
 
     /// Counts the buffer for the URL and the headers, which the connection keeps.
@@ -129,8 +144,14 @@ impl Subscription {
                 // Let other subscriptions read, also if the client is faster than this one.
                 false => tokio::task::yield_now().await,
             }
+            if self.together().is_some_and(Together::is_behind) {
+                self.progress.is_ready = false;
+            }
             // Box this future, because most subscriptions are idle.
             if let Some(events) = Box::pin(self.read()).await.map_err(forbidden)? {
+                if let Some(together) = self.together.as_mut().filter(|_| events.is_durable) {
+                    together.note(&events.events);
+                }
                 return Ok(events);
             }
         }
@@ -140,9 +161,16 @@ impl Subscription {
     async fn wait(&self) -> Result<()> {
         let left = self.subscriber.time_left().min(IDLE_MAX);
         let changed = tokio::time::timeout(left, self.progress.watch.changed());
+        let fallen_behind = async {
+            match self.together() {
+                Some(together) => together.fallen_behind().await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
             _ = gathered(changed) => Ok(()),
+            () = fallen_behind => Ok(()),
             error = self.subscriber.service.readiness.left_behind() => Err(error),
         }
     }
@@ -152,6 +180,7 @@ impl Subscription {
         let Subscription {
             subscriber,
             progress,
+            ..
         } = self;
         let (service, user) = (&subscriber.service, &subscriber.caller.user);
         let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);

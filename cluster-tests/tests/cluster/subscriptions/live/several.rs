@@ -67,6 +67,20 @@ async fn subscriptions_fail_alone_and_resume_on_another_node() {
     let missed = ["0 error NOT_FOUND", "1 insert 5", "1 ready"];
     expect_each(&mut resumed, &missed).await;
 
+    // Only the subscription that runs together with the first one confirms its commit.
+    let of = |chat: &str| json!({"table": "app.notes", "where": format!("chat = '{chat}'")});
+    let (path, three) = (
+        format!("{PATH}?together=0,2"),
+        json!([of("c"), of("d"), of("e")]),
+    );
+    let mut together = open_all(&ann, &path, three).await;
+    expect_each(&mut together, &["0 ready", "1 ready", "2 ready"]).await;
+    for id in [6, 7] {
+        let insert = format!("INSERT INTO app.notes VALUES ({id}, 'c')");
+        ann.ok(&insert).await;
+        expect_each(&mut together, &[&format!("0 insert {id}"), "2 ready"]).await;
+    }
+
     let both = json!([{"table": "app.notes", "last": 0}, {"table": "app.notes", "last": 0}]);
     let mut events = open_all(&ann, PATH, both).await;
     expect_each(&mut events, &["0 ready", "1 ready"]).await;
@@ -116,6 +130,10 @@ async fn bad_lists_are_refused_and_idle_streams_get_comments() {
         reply.refused(400, "INVALID_INPUT");
     }
     let body = json!({"subscriptions": [one]});
+    for together in ["", "1", "0,", "-1", "a"] {
+        let path = format!("{PATH}?together={together}");
+        ann.post(&path, &body).await.refused(400, "INVALID_INPUT");
+    }
     let anonymous = ann.api().post(PATH, &body, &[]).await;
     anonymous.refused(401, "MISSING_AUTHORIZATION");
     let mut failed = open_all(&ann, PATH, json!([{"table": "app.none"}])).await;

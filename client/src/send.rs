@@ -573,6 +573,10 @@ async fn patient_attempt<T: DeserializeOwned>(
 }
 
 async fn read<T: DeserializeOwned>(from: &Node, mut response: reqwest::Response) -> Attempt<T> {
+    if let Some(error) = refusal::redirect(&response) {
+        from.hear();
+        return Attempt::MaybeHappened(AttemptError::Server(error));
+    }
     let (url, status) = (from.url().to_owned(), response.status());
     let index = number(&response, headers::INDEX);
     let node = number(&response, headers::NODE);

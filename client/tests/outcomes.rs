@@ -21,6 +21,8 @@ enum Reply {
     Json(u16, String),
     /// Reads the request, then closes the connection.
     Hangup,
+    /// Redirects to this location.
+    Redirect(String),
 }
 
 struct FakeNode {
@@ -43,6 +45,11 @@ impl FakeNode {
                 match replies.pop_front() {
                     Some(Reply::Json(status, body)) => answer(&mut socket, status, &body).await,
                     Some(Reply::Hangup) => drop(socket),
+                    Some(Reply::Redirect(to)) => {
+                        let head = format!("HTTP/1.1 308 x\r\nlocation: {to}\r\n");
+                        let text = head + "content-length: 0\r\nconnection: close\r\n\r\n";
+                        socket.write_all(text.as_bytes()).await.unwrap();
+                    }
                     None => answer(&mut socket, 418, "{}").await,
                 }
             }
@@ -164,6 +171,32 @@ async fn without_any_node_a_request_has_no_effect() {
     };
     assert_eq!(tried.len(), 2, "{tried:?}");
     assert!(!error.maybe_applied());
+}
+
+#[tokio::test]
+async fn the_error_for_a_redirect_names_its_target_in_plain_text() {
+    let other = FakeNode::start([success()]).await;
+    let with_user = |user: &str| other.url.replace("//", &format!("//{user}@"));
+    for (location, target) in [
+        (with_user("ann:secret"), with_user("ann") + "/"),
+        (
+            "/new/\u{9b}2J\u{202e}".to_owned(),
+            "OWN/new/%C2%9B2J%E2%80%AE".to_owned(),
+        ),
+        (
+            "http://[\u{9b}2J".to_owned(),
+            r"http://[\u{9b}2J".to_owned(),
+        ),
+    ] {
+        let proxy = FakeNode::start([Reply::Redirect(location)]).await;
+        let error = client(&[&proxy.url]).sql("INSERT").await.unwrap_err();
+        let said = error
+            .to_string()
+            .replace(&format!("{}/", proxy.url), "OWN/");
+        let expected = format!("HTTP 308: the server redirects to {target} ");
+        assert!(said.contains(&expected), "{said}");
+    }
+    assert_eq!(other.requests(), [""; 0]);
 }
 
 #[tokio::test]

@@ -1,7 +1,12 @@
-//! Reads the parts of an error body for which the released [`ReceivedError`] has no field.
+//! Reads the parts of an error response for which the released [`ReceivedError`] has no field.
 
 use api::ReceivedError;
 use serde_json::Value;
+
+use crate::error::without_passwords;
+
+/// An error shows this many characters of a redirect's target.
+const TARGET_MAX_CHARS: usize = 500;
 
 /// A response with an error status.
 pub struct Refusal {
@@ -26,4 +31,27 @@ impl Refusal {
             error,
         }
     }
+}
+
+/// Returns an error that names the target, if the response is a redirect. Only a proxy or another
+/// server sends one, so the target is reduced to printable ASCII.
+pub fn redirect(response: &reqwest::Response) -> Option<ReceivedError> {
+    let status = response.status();
+    let location = response.headers().get(reqwest::header::LOCATION);
+    let location = location.filter(|_| status.is_redirection())?;
+    let location = String::from_utf8_lossy(location.as_bytes());
+    let target = match response.url().join(&location) {
+        Ok(mut url) => {
+            // This fails only for a URL that cannot have a password.
+            let _ = url.set_password(None);
+            url.to_string()
+        }
+        Err(_) => without_passwords(&location.escape_default().to_string()),
+    };
+    let mut error = ReceivedError::read(status.as_u16(), b"");
+    error.message = format!(
+        "the server redirects to {target:.TARGET_MAX_CHARS$} instead of answering; redirects are \
+         not followed, so use the URL of a node"
+    );
+    Some(error)
 }

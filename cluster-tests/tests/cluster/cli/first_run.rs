@@ -327,7 +327,8 @@ async fn the_password_never_leaves_the_machine() {
         caller.write_all(answer.as_bytes()).unwrap();
         read
     });
-    newcomer.fails(SELECT, 1, &[]);
+    let target = format!("HTTP 307: the server redirects to http://127.0.0.1:{port}/ ");
+    newcomer.fails(SELECT, 1, &[&target]);
     assert!(redirect.join().unwrap() > 0);
     let called = remote.accept().map(|(_, caller)| caller);
     let nobody = called.expect_err("another machine received the password");

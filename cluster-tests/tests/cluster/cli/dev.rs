@@ -1,13 +1,16 @@
-//! Tests `duet dev` with a project whose processes are shell scripts.
+//! Tests `duet dev` with a project whose processes are shell scripts, and with those of a release.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use cluster_tests::{binary, ports, wait};
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::sdk::{interpreter, root};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const READY: &str = "up to date";
@@ -20,7 +23,7 @@ output = "src/tables.ts"
 [[process]]
 name = "worker"
 command = ["sh", "src/worker.sh"]
-watch = ["src"]
+watch = ["src/**/*.sh"]
 key = true
 [[process]]
 name = "page"
@@ -41,18 +44,22 @@ struct Project {
 }
 
 impl Project {
-    fn new() -> Project {
-        let project = Project {
+    fn empty() -> Project {
+        Project {
             directory: tempfile::tempdir().unwrap(),
             dev: None,
             seen: 0,
-        };
+        }
+    }
+
+    fn new() -> Project {
+        let project = Project::empty();
         let schema = "CREATE USER agent ROLE service; CREATE TABLE notes (title TEXT);";
         project.write("migrations/1.sql", schema);
         project.write("seed.sql", "INSERT INTO notes VALUES ('seeded')");
         project.write("duet-dev.toml", SETTINGS);
         project.write("src/worker.sh", WORKER);
-        project.write(".env", "GREETING=hello\nDUET_TOKEN=production\n");
+        project.write(".env", "GREETING=hello $you all\nDUET_TOKEN=production\n");
         project
     }
 
@@ -163,7 +170,7 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
     project.write("migrations/2.sql", "ALTER TABLE notes ADD COLUMN a INT");
     let worker = "[worker] runs as agent";
     project
-        .prints(&[READY, worker, "[page] hello, key=."])
+        .prints(&[READY, worker, "[page] hello $you all, key=."])
         .await;
     assert_eq!(
         project.sql("SELECT title FROM public.notes"),
@@ -176,7 +183,8 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
         .prints(&["migrations/3.sql:3: statement 2 has failed"])
         .await;
     project.write("migrations/3.sql", &format!("{file}SELECT 1"));
-    let said = project.prints(&[READY, worker]).await;
+    let restart = "restarting worker: migrations/3.sql has changed";
+    let said = project.prints(&[restart, READY, worker]).await;
     assert!(!said.contains("page"), "{said}");
     let types = fs::read_to_string(project.path("src/tables.ts")).unwrap();
     assert!(
@@ -185,8 +193,13 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
     );
 
     project.write("src/worker.sh", "echo broken >&2; exit 3");
+    let restart = "restarting worker: src/worker.sh has changed";
     project
-        .prints(&["[worker] broken", "worker has ended (exit status: 3)"])
+        .prints(&[
+            restart,
+            "[worker] broken",
+            "worker has ended (exit status: 3)",
+        ])
         .await;
     project.write("src/worker.sh", WORKER);
     project.prints(&[worker]).await;
@@ -195,8 +208,56 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
         .prints(&["duet-dev.toml:10: unknown field `wach`"])
         .await;
     project.write("duet-dev.toml", &SETTINGS.replace("$GREETING", "bye"));
-    project.prints(&["[page] bye", worker]).await;
+    let restart = "restarting all processes: duet-dev.toml has changed";
+    project.prints(&[restart, "[page] bye", worker]).await;
     project.stop(Signal::INT).await;
+}
+
+#[tokio::test]
+#[ignore = "runs the page, the worker, the tests and the compiler of two projects"]
+async fn the_projects_of_b694e21f_still_run() {
+    let python = PathBuf::from(interpreter().as_std().get_program());
+    let sdk = root().join("sdk/python/src");
+    let as_alice = |statement: &str| format!("EXECUTE AS USER 'alice' ({statement})");
+    for (language, test) in [("typescript", "npm test"), ("python", ".venv/bin/pytest")] {
+        let mut project = Project::empty();
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf")
+            .arg(crate::releases::directory().join("b694e21f/projects.tar.gz"));
+        tar.args(["--strip-components=1", language]);
+        assert!(
+            tar.current_dir(project.path(""))
+                .status()
+                .unwrap()
+                .success()
+        );
+        symlink(root().join("node_modules"), project.path("node_modules")).unwrap();
+        symlink(python.ancestors().nth(2).unwrap(), project.path(".venv")).unwrap();
+        project.write(".env", &format!("PORT=0\nPYTHONPATH='{}'", sdk.display()));
+
+        project.start(&[]);
+        project.prints(&[READY, "[page] Open http"]).await;
+        project.sql(&as_alice(
+            "INSERT INTO chat.messages (id, chat_id, author, body) VALUES ('1', 'c', 'user', 'Hi')",
+        ));
+        let answers = as_alice("SELECT body FROM chat.messages WHERE author = 'agent'");
+        let has_answered = async || {
+            project
+                .sql(&answers)
+                .contains("You wrote: Hi")
+                .then_some(())
+        };
+        wait::until("the worker answers", WAIT_MAX, has_answered).await;
+        project.stop(Signal::INT).await;
+
+        let mut checks = Command::new("sh");
+        checks.args(["-c", &format!("npm run check && {test}")]);
+        checks
+            .env("DUET_BIN", binary::duet())
+            .env("PYTHONPATH", &sdk);
+        let output = checks.current_dir(project.path("")).output().unwrap();
+        assert!(output.status.success(), "{language}: {output:?}");
+    }
 }
 
 #[tokio::test]
@@ -225,7 +286,7 @@ async fn every_signal_leaves_the_data_and_no_process() {
 }
 
 #[tokio::test]
-async fn a_taken_port_and_a_second_run_are_refused() {
+async fn a_taken_port_an_invalid_provider_and_a_second_run_are_refused() {
     let mut project = Project::new();
     let refusal = |command: &mut Command| {
         let output = command.output().unwrap();
@@ -235,6 +296,11 @@ async fn a_taken_port_and_a_second_run_are_refused() {
     let taken = TcpListener::bind(ports::free()).unwrap();
     let said = refusal(&mut project.dev(taken.local_addr().unwrap()));
     assert!(said.contains("choose another port with --port"), "{said}");
+    project.write(".env", "DUET_OIDC=nonsense");
+    refusal(&mut project.dev(ports::free()));
+    let log = fs::read_to_string(project.path(".duet/node.log")).unwrap();
+    assert!(log.contains("--oidc"), "{log}");
+    project.write(".env", "");
     project.start(&[]);
     project.prints(&[READY]).await;
     let said = refusal(project.dev(ports::free()).arg("--reset"));

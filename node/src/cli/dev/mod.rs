@@ -5,6 +5,7 @@ mod key;
 mod node;
 mod project;
 mod settings;
+mod variables;
 mod watch;
 
 use std::time::Duration;
@@ -66,7 +67,7 @@ pub async fn run(args: DevArgs) -> Result<(), CliError> {
 }
 
 async fn follow(project: &mut Project, node: &mut Node) -> Result<(), CliError> {
-    project.load(node).await;
+    project.load(node, None).await;
     loop {
         tokio::time::sleep(POLL).await;
         node.check()?;

@@ -12,6 +12,7 @@ use client::Client;
 use tokio::time::{Instant, sleep};
 
 use super::group::Group;
+use super::settings;
 use crate::cli::connection::DEFAULT_USER;
 use crate::cli::error::CliError;
 use crate::cli::{local, terminal};
@@ -21,7 +22,9 @@ use crate::{data_dir, private};
 /// The log of the node since its last start.
 const LOG: &str = ".duet/node.log";
 /// The caller's variables that the node gets. Others could make it join or back up a real cluster.
-const PASSED_ON: [&str; 3] = ["DUET_LOG", "DUET_OIDC", "DUET_CORS_ORIGINS"];
+const PASSED_ON: [&str; 3] = ["DUET_LOG", OIDC, "DUET_CORS_ORIGINS"];
+/// The node also gets this variable from `.env`, so that it knows the same providers as the page.
+const OIDC: &str = "DUET_OIDC";
 /// Interval between two checks while the node starts.
 const POLL: Duration = Duration::from_millis(50);
 /// Longest wait for the lock, which other commands hold for a moment to see whether it is taken.
@@ -50,6 +53,8 @@ pub struct Node {
     /// A client for `root`.
     pub root: Client,
     password: String,
+    /// The value of [`OIDC`] that the node has got from `.env`.
+    oidc: Option<String>,
     process: Group,
     _lock: File,
 }
@@ -70,6 +75,8 @@ impl Node {
             fs::remove_dir_all(data).map_err(CliError::file(data))?;
             terminal::progress(format_args!("deleted the database in {}", data.display()));
         }
+        // The project reports an error in the file.
+        let oidc = oidc_in(&settings::added_variables().unwrap_or_default());
         let mut command = local::serve_command()?;
         command
             .args(["--data-dir", local::DEV_DATA, "--log-format", "human"])
@@ -79,6 +86,7 @@ impl Node {
                 format!("--rpc={rpc}"),
             ])
             .envs(std::env::vars_os().filter(|(name, _)| PASSED_ON.iter().any(|own| name == own)))
+            .envs(oidc.iter().map(|value| (OIDC, value)))
             .env("NO_COLOR", "1")
             .stdout(Stdio::null())
             .stderr(File::create(LOG).map_err(CliError::file(Path::new(LOG)))?);
@@ -100,6 +108,7 @@ impl Node {
             url,
             root: root.build()?,
             password,
+            oidc,
             process,
             _lock: lock,
         })
@@ -115,6 +124,15 @@ impl Node {
             .access_token)
     }
 
+    /// Tells the user if the node has started with other providers than those in these variables.
+    pub fn report_outdated(&self, variables: &[(String, String)]) {
+        if oidc_in(variables) != self.oidc {
+            terminal::progress(format_args!(
+                "{OIDC} has changed; start `duet dev` again, so that the node gets it"
+            ));
+        }
+    }
+
     /// Fails if the node has ended.
     pub fn check(&mut self) -> Result<(), CliError> {
         check(&mut self.process)
@@ -125,6 +143,11 @@ impl Node {
         drop(self.root);
         self.process.stop(STOP_WAIT).await;
     }
+}
+
+fn oidc_in(variables: &[(String, String)]) -> Option<String> {
+    let (_, value) = variables.iter().rfind(|(name, _)| name == OIDC)?;
+    (!value.is_empty()).then(|| value.clone())
 }
 
 /// Creates the directory, and locks it against a second `duet dev`.

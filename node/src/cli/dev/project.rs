@@ -45,16 +45,20 @@ struct Runner {
 
 impl Project {
     /// Reads the settings, and starts everything anew. Errors are printed.
-    pub async fn load(&mut self, node: &Node) {
+    pub async fn load(&mut self, node: &Node, cause: Option<&str>) {
         self.settings_files = Watch::new([settings::FILE, settings::VARIABLES]);
         match Settings::read() {
             Ok(settings) => {
+                if let Some(cause) = cause {
+                    terminal::progress(format_args!("restarting all processes: {cause}"));
+                }
+                node.report_outdated(&settings.variables);
                 self.stop().await;
                 let seed = settings.seed.as_deref();
                 self.sql_files =
                     Watch::new(seed.into_iter().chain([Path::new(migrate::DIRECTORY)]));
                 self.settings = settings;
-                self.update(node, Resume::Never).await;
+                self.update(node, Resume::Never, None).await;
             }
             Err(error) => report(&error),
         }
@@ -62,11 +66,11 @@ impl Project {
 
     /// Repeats what the files that have changed since the last call need.
     pub async fn follow_changes(&mut self, node: &Node) {
-        if self.settings_files.has_changed() {
-            return self.load(node).await;
+        if let Some(change) = self.settings_files.change() {
+            return self.load(node, Some(&change)).await;
         }
-        if self.sql_files.has_changed() {
-            return self.update(node, Resume::AtFailure).await;
+        if let Some(change) = self.sql_files.change() {
+            return self.update(node, Resume::AtFailure, Some(&change)).await;
         }
         // The user can also get past an error with `duet migrate`.
         if let Some(before) = self.stuck_at
@@ -74,12 +78,13 @@ impl Project {
                 .await
                 .is_ok_and(|now| now != before)
         {
-            return self.update(node, Resume::Never).await;
+            let cause = "`duet migrate` has applied a file";
+            return self.update(node, Resume::Never, Some(cause)).await;
         }
         for at in 0..self.runners.len() {
             let runner = &mut self.runners[at];
-            if runner.files.has_changed() {
-                self.restart(node, at).await;
+            if let Some(change) = runner.files.change() {
+                self.restart(node, at, Some(&change)).await;
             } else if let Some(Ok(Some(status))) = runner.group.as_mut().map(Group::status) {
                 runner.stop().await;
                 let name = &self.settings.processes[at].name;
@@ -98,7 +103,7 @@ impl Project {
 
     /// Updates the database, and starts the processes that do not run or are outdated. After an
     /// error, the running ones go on.
-    async fn update(&mut self, node: &Node, resume: Resume) {
+    async fn update(&mut self, node: &Node, resume: Resume, cause: Option<&str>) {
         let old_key = self.key.clone();
         let has_new_types = match self.prepare(node, resume).await {
             Ok(has_new_types) => has_new_types,
@@ -116,7 +121,7 @@ impl Project {
                 || (has_new_types && !process.watch.is_empty())
                 || (process.key && self.key != old_key)
             {
-                self.restart(node, at).await;
+                self.restart(node, at, cause).await;
             }
         }
         terminal::progress("up to date; watching for changes, Ctrl-C stops");
@@ -143,7 +148,7 @@ impl Project {
         Ok(has_new_types)
     }
 
-    async fn restart(&mut self, node: &Node, at: usize) {
+    async fn restart(&mut self, node: &Node, at: usize, cause: Option<&str>) {
         let process = &self.settings.processes[at];
         let mut command = self.command(node, process);
         let runner = &mut self.runners[at];
@@ -152,7 +157,13 @@ impl Project {
         } else {
             "starting"
         };
-        terminal::progress(format_args!("{verb} {}", process.name));
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        terminal::progress(format_args!("{verb} {}{cause}", process.name));
+        for path in &process.watch {
+            if runner.group.is_none() && Watch::new([path]).is_empty() {
+                terminal::progress(format_args!("no file matches {path:?} in `watch` yet"));
+            }
+        }
         runner.stop().await;
         runner.files = Watch::new(&process.watch);
         match Group::start(&process.name, &mut command) {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use super::variables;
 use crate::cli::error::CliError;
 use crate::cli::row_types::{Language, Vectors};
 use crate::cli::text_file;
@@ -50,7 +51,7 @@ pub struct Process {
     pub name: String,
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// The files and directories whose changes restart it.
+    /// The files, directories and patterns whose changes restart it.
     #[serde(default)]
     pub watch: Vec<PathBuf>,
     /// True if it gets the API key.
@@ -62,10 +63,7 @@ impl Settings {
     /// Reads the files in the current directory. Both are optional.
     pub fn read() -> Result<Settings, CliError> {
         let mut settings = Settings::parse(&read_optional(FILE)?)?;
-        settings.variables = variables(&read_optional(VARIABLES)?)?;
-        settings
-            .variables
-            .retain(|(name, _)| std::env::var_os(name).is_none());
+        settings.variables = added_variables()?;
         Ok(settings)
     }
 
@@ -103,18 +101,19 @@ fn read_optional(name: &str) -> Result<String, CliError> {
     }
 }
 
-fn variables(text: &str) -> Result<Vec<(String, String)>, CliError> {
-    let text = text.replace("\r\n", "\n");
-    let variables = dotenvy::from_read_iter(text.as_bytes()).collect::<Result<_, _>>();
-    variables.map_err(|error| {
-        // The library's message repeats the line, which may have a secret.
-        let start = match &error {
-            dotenvy::Error::LineParse(part, _) => text.find(part.trim()),
-            _ => None,
-        };
-        let line = line_at(&text, start.unwrap_or(0));
+/// Returns the variables in `.env` that the caller's environment lacks.
+pub fn added_variables() -> Result<Vec<(String, String)>, CliError> {
+    let mut variables = read_variables(&read_optional(VARIABLES)?)?;
+    variables.retain(|(name, _)| std::env::var_os(name).is_none());
+    Ok(variables)
+}
+
+fn read_variables(text: &str) -> Result<Vec<(String, String)>, CliError> {
+    // The message leaves out the line's text, which may have a secret.
+    variables::parse(text, &|name| std::env::var(name).ok()).map_err(|line| {
         CliError::Dev(format!(
-            "{VARIABLES}:{line}: expected NAME=VALUE, with quotes around a value that has spaces"
+            "{VARIABLES}:{line}: expected NAME=VALUE; a value that begins with a quote must end \
+             with it, and needs `\\\\` for a backslash in double quotes"
         ))
     })
 }
@@ -137,7 +136,7 @@ mod tests {
             error.starts_with("duet-dev.toml:3: unknown field `sed`"),
             "{error}"
         );
-        let error = variables("A=1\r\nKEY=my secret\r\n")
+        let error = read_variables("A=1\r\nKEY='my secret\r\n")
             .unwrap_err()
             .to_string();
         assert!(

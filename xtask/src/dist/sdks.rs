@@ -28,6 +28,9 @@ pub fn npm(root: &Path, dir: &Path) -> Result<PathBuf> {
         fs::copy(source.join(file), tree.join(file))
             .with_context(|| format!("cannot copy the SDK's {file}"))?;
     }
+    let mut guides = Command::new("node");
+    guides.arg("pack-guides.js").arg(tree.join("docs"));
+    crate::cargo::run(guides.current_dir(&source))?;
     let mut npm = Command::new("npm");
     npm.args([
         "pack",

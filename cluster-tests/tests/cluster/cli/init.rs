@@ -85,6 +85,36 @@ async fn bad_names_and_used_directories_are_refused_without_a_change() {
 }
 
 #[tokio::test]
+async fn a_project_describes_its_own_files_and_asks_no_registry_for_duet() {
+    for language in ["typescript", "python"] {
+        let (_parent, project) = project(language).await;
+        let read = |name: &str| fs::read_to_string(project.join(name)).unwrap();
+        let text = read("AGENTS.md") + &read("README.md");
+        assert!(!text.contains('{'), "{text}");
+        let is_source = |word: &&str| {
+            let directories = ["src/", "page/", "agent/", "test/", "migrations/"];
+            directories.iter().any(|start| word.starts_with(start))
+        };
+        for path in text.split('`').filter(is_source) {
+            assert!(project.join(path).exists(), "{language}: {path}");
+        }
+        let package = read("package.json");
+        let own = package.lines().filter(|line| line.contains("\"duetdb"));
+        let in_project: Vec<bool> = own.map(|line| line.contains("\"file:vendor/")).collect();
+        if language == "python" {
+            assert_eq!(in_project, [true], "{package}");
+            let needed = read("requirements.txt");
+            assert!(
+                needed.contains("./vendor/duetdb-") && !needed.contains("server"),
+                "{needed}"
+            );
+        } else {
+            assert_eq!(in_project, [true; 3], "{package}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_directory_names_the_project() {
     let parent = tempfile::tempdir().unwrap();
     let printed = ends_with(0, &mut duet(parent.path(), &["init", "my work/Shop"])).await;

@@ -2,6 +2,7 @@
 
 mod language;
 mod manifest;
+mod packages;
 mod template;
 
 use std::fs::{self, File};
@@ -34,10 +35,10 @@ pub struct InitArgs {
 pub fn run(args: &InitArgs) -> Result<(), CliError> {
     create(&args.directory, args.language)?;
     let directory = args.directory.to_string_lossy();
-    let commands = template::commands(args.language).replace('\n', "\n    ");
+    let commands = packages::commands(args.language).replace('\n', "\n    ");
     let text = format!(
         "Created a project in {directory}. Duet's packages are not in a registry, so replace DIST\n\
-         with the directory of the files that `cargo xtask dist` has built, and run:\n\n    \
+         with the directory of the files that `cargo xtask dist --dev` has built, and run:\n\n    \
          cd {}\n    {commands}\n",
         shell_word(&directory)
     );

@@ -3,8 +3,7 @@
 
 use super::language::Language;
 use super::manifest;
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+use super::packages::{self, VERSION};
 
 /// The line from which a file of the example is about rooms.
 const ROOMS: &str = "\n-- The rest is for rooms.sql.";
@@ -73,6 +72,8 @@ const PYTHON_WORKER: Files = copies!("python/":
     "test/test_agent.py",
 );
 
+const REQUIREMENTS: Files = copies!("python/": "requirements.txt", "requirements-dev.txt");
+
 /// Returns the paths and the texts of a project's files.
 pub fn files(name: &str, language: Language) -> Vec<(&'static str, String)> {
     let (worker, process) = match language {
@@ -81,15 +82,16 @@ pub fn files(name: &str, language: Language) -> Vec<(&'static str, String)> {
     };
     let settings = [example!("project/duet-dev.toml"), process].concat();
     let package = manifest::package_json(example!("package.json"), name, language);
+    let fill = |text: &str| filled(text, name, language);
     let mut files = vec![
         (".gitignore", example!("project/gitignore").to_owned()),
-        ("README.md", readme(name, language)),
+        ("AGENTS.md", fill(example!("project/AGENTS.md"))),
+        ("README.md", fill(example!("project/README.md"))),
         ("duet-dev.toml", settings),
         ("package.json", package),
     ];
     if language == Language::Python {
-        let requirements = example!("python/requirements.txt").replace("{version}", VERSION);
-        files.push(("requirements.txt", requirements));
+        files.extend(REQUIREMENTS.iter().map(|(path, text)| (*path, fill(text))));
     }
     let copies = DATABASE.iter().chain(PAGE).chain(worker);
     files.extend(copies.map(|(path, text)| (*path, without_rooms(text).to_owned())));
@@ -100,28 +102,34 @@ fn without_rooms(text: &str) -> &str {
     text.split_once(ROOMS).map_or(text, |(before, _)| before)
 }
 
-/// Returns the lines that install and start a project. `DIST` stands for the directory of the
-/// packages. Each is named as a file, so that no registry is asked for a package of that name.
-pub fn commands(language: Language) -> String {
-    match language {
-        Language::Typescript => "npm install DIST/*.tgz\nnpm run dev".to_owned(),
-        Language::Python => format!(
-            "python3 -m venv .venv\n\
-             .venv/bin/pip install DIST/*.whl -r requirements.txt\n\
-             npm install DIST/duetdb-{VERSION}.tgz\n\
-             .venv/bin/duet dev"
+/// Fills in the names in braces of a file that describes the project.
+fn filled(text: &str, name: &str, language: Language) -> String {
+    let (agent, titles, worker, test) = match language {
+        Language::Typescript => (
+            "src/agent.ts",
+            "src/titles.ts",
+            "npm run worker",
+            "npm test",
         ),
-    }
-}
-
-fn readme(name: &str, language: Language) -> String {
-    let (agent, test) = match language {
-        Language::Typescript => ("src/agent.ts", "npm test"),
-        Language::Python => ("agent/agent.py", ".venv/bin/pytest"),
+        Language::Python => (
+            "agent/agent.py",
+            "agent/titles.py",
+            ".venv/bin/python -m agent.worker",
+            ".venv/bin/pytest",
+        ),
     };
-    example!("project/README.md")
-        .replace("{name}", name)
-        .replace("{commands}", &commands(language))
+    let (duet, guide) = match language {
+        Language::Typescript => ("node_modules/.bin/duet", "chat-agent.md"),
+        Language::Python => (".venv/bin/duet", "pydantic-ai.md"),
+    };
+    text.replace("{name}", name)
+        .replace("{copy}", &packages::copy(language))
+        .replace("{install}", packages::install(language))
         .replace("{agent}", agent)
+        .replace("{titles}", titles)
+        .replace("{worker}", worker)
         .replace("{test}", test)
+        .replace("{duet}", duet)
+        .replace("{guide}", guide)
+        .replace("{version}", VERSION)
 }

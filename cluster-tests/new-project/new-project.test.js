@@ -1,12 +1,12 @@
-// Does what a new user does, on a machine without Rust: installs the packages, runs `duet init` and
-// `duet dev`, chats in Chromium, and then changes a table while a job waits for its approval.
+// Does what a new user does, on a machine without Rust: runs `duet init`, installs a clone of the
+// project, chats in Chromium, and then changes a table while a job waits for its approval.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 
@@ -21,7 +21,6 @@ const LANGUAGES = {
   typescript: {
     init: `npm install --global --prefix tools "$PACKAGES"/duetdb-server-*.tgz
       tools/bin/duet init app`,
-    install: `npm install "$PACKAGES"/*.tgz`,
     duet: "node_modules/.bin/duet",
     agent: "src/agent.ts",
     types: "src/tables.ts",
@@ -29,9 +28,6 @@ const LANGUAGES = {
   python: {
     init: `python3 -m venv tools && tools/bin/pip install --quiet "$PACKAGES"/duetdb_server-*.whl
       tools/bin/duet init app --language python`,
-    install: `python3 -m venv .venv
-      .venv/bin/pip install --quiet "$PACKAGES"/*.whl -r requirements.txt
-      npm install "$PACKAGES"/duetdb-[0-9]*.tgz`,
     duet: ".venv/bin/duet",
     agent: "agent/agent.py",
     types: "agent/tables.py",
@@ -133,6 +129,16 @@ function migration(copy) {
     ALTER TABLE chat.todos DROP COLUMN title;`;
 }
 
+/** Checks that a project has Duet's packages, and the guides that its AGENTS.md names. */
+function assertSelfContained(app) {
+  const read = (name) => fs.readFileSync(join(app, name), "utf8");
+  const { packages } = JSON.parse(read("package-lock.json"));
+  const own = Object.keys(packages).filter((path) => path.includes("duetdb"));
+  assert(own.length > 0);
+  for (const path of own) assert.match(packages[path].resolved, /^file:vendor\//);
+  for (const guide of read("AGENTS.md").match(/node_modules\/[^`]+\.md/g)) read(guide);
+}
+
 /** Returns the ids of the processes that run in a directory. */
 function processesIn(directory) {
   return fs.readdirSync("/proc").filter((pid) => {
@@ -147,7 +153,7 @@ function processesIn(directory) {
 for (const [language, steps] of Object.entries(LANGUAGES)) {
   test(`a project in ${language}`, async (t) => {
     const home = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "duet-project-")));
-    const [empty, app] = [join(home, "empty"), join(home, "empty", "app")];
+    const [empty, app] = [join(home, "empty"), join(home, "clones", "of", "app")];
     const env = environment(join(home, "bin"));
     const shell = (cwd, script) => execFileSync("sh", ["-ec", script], { cwd, env }).toString();
     const sql = (text) => JSON.parse(shell(app, `${steps.duet} sql --format json -c "${text}"`));
@@ -162,8 +168,22 @@ for (const [language, steps] of Object.entries(LANGUAGES)) {
 
     fs.mkdirSync(empty);
     assert.equal(shell(empty, "command -v cargo || command -v rustc || true"), "");
-    shell(empty, steps.init);
-    shell(app, steps.install);
+    const printed = shell(empty, steps.init);
+    const readme = fs.readFileSync(join(empty, "app", "README.md"), "utf8");
+    const [copy, install] = readme.split("```\n").filter((_, at) => at % 2 === 1);
+    assert(printed.replaceAll("\n    ", "\n").endsWith(copy + install), printed);
+    shell(join(empty, "app"), copy.replaceAll("DIST", '"$PACKAGES"'));
+    shell(join(empty, "app"), "npm install --package-lock-only && git init -q");
+    // Git would take long to compress the server, so this moves the files that it would keep.
+    const kept = shell(join(empty, "app"), "git ls-files --others --exclude-standard");
+    for (const path of kept.trim().split("\n")) {
+      fs.mkdirSync(dirname(join(app, path)), { recursive: true });
+      fs.renameSync(join(empty, "app", path), join(app, path));
+    }
+    fs.rmSync(empty, { recursive: true });
+    // The last line starts `duet dev`.
+    shell(app, install.replace(/.*\n$/, ""));
+    assertSelfContained(app);
     const dev = startDev(join(app, steps.duet), { cwd: app, env });
     running.push(dev);
     const pageStarts = async (...also) => (await dev.prints(/^\[page\] Open (\S+)/, ...also))[1];
@@ -183,10 +203,10 @@ for (const [language, steps] of Object.entries(LANGUAGES)) {
 
     // The first attempt would erase the titles of all three users.
     const file = join(app, "migrations", "0006_task.sql");
-    const copy = "UPDATE chat.todos SET task = upper(title)";
-    fs.writeFileSync(file, migration(copy));
+    const update = "UPDATE chat.todos SET task = upper(title)";
+    fs.writeFileSync(file, migration(update));
     await dev.prints(/^error: migrations\/0006_task.sql:3: .*EVERY USER/);
-    fs.writeFileSync(file, migration(`EXECUTE AS EVERY USER (${copy})`));
+    fs.writeFileSync(file, migration(`EXECUTE AS EVERY USER (${update})`));
     await dev.prints(/^applied migrations\/0006_task.sql/);
     await pageStarts(/^up to date/);
     assert.match(fs.readFileSync(join(app, steps.types), "utf8"), /\btask\b/);
@@ -194,9 +214,10 @@ for (const [language, steps] of Object.entries(LANGUAGES)) {
     replaceIn(join(app, "page", "chat.tsx"), "todo.title", "todo.task");
     url = await pageStarts();
     replaceIn(join(app, steps.agent), "chat.todos (title)", "chat.todos (task)");
+    const restart = new RegExp(`^restarting worker: ${steps.agent} has changed`);
     // In TypeScript, the page watches the agent's directory too.
-    if (language === "typescript") url = await pageStarts(/^restarting worker/);
-    else await dev.prints(/^restarting worker/);
+    if (language === "typescript") url = await pageStarts(restart);
+    else await dev.prints(restart);
 
     for (const user of USERS) {
       const page = await logIn(browser, url, user);

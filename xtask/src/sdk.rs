@@ -40,7 +40,12 @@ pub fn check(root: &Path) -> Result<()> {
     let programs = install(root)?;
     python(&programs, root, "ruff", &ruff(&["format", "--check"]))?;
     python(&programs, root, "ruff", &ruff(&["check"]))?;
-    let typed = ["--strict", "python/src", "../examples/chat/python"];
+    let typed = [
+        "--strict",
+        "python/src",
+        "python/hatch_build.py",
+        "../examples/chat/python",
+    ];
     python(&programs, root, "mypy", &typed)?;
     cargo::run(&mut npm(root, &["run", "--silent", "check"]))
 }

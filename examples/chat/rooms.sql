@@ -48,7 +48,7 @@ ALTER TABLE chat.members ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE 
 ALTER TABLE chat.posts ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE CASCADE;
 
 -- The parts of the answers that are being written. Only the worker writes them.
--- They stay in memory. As in schema.sql, these five statements also replace an earlier table.
+-- They stay in memory. These five statements also replace an earlier table.
 DROP TABLE IF EXISTS chat.post_tokens;
 CREATE TABLE chat.post_tokens (
   room TEXT, question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (room, question, attempt, n)

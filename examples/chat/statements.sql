@@ -42,6 +42,24 @@ ALLOW STATEMENT approve AS SIGNAL chat.questions KEY $1 NAME $2 VALUE $3 FOR USE
 ALLOW STATEMENT cancel AS CANCEL chat.questions KEY $1 FOR USER $2;
 ALLOW STATEMENT mark_stopped AS UPDATE chat.messages SET stopped = true WHERE id IN ($1);
 
+-- The page lists, searches and changes chats, with the statements of page/chats.ts.
+ALLOW STATEMENT list_chats AS
+  SELECT id, title FROM chat.chats ORDER BY updated_at DESC, id DESC LIMIT $1;
+ALLOW STATEMENT search_chats AS
+  SELECT id, title FROM chat.chats
+  WHERE strpos(lower(title), lower($2)) > 0
+    OR id IN (SELECT chat_id FROM chat.messages WHERE strpos(lower(body), lower($2)) > 0)
+  ORDER BY updated_at DESC, id DESC LIMIT $1;
+ALLOW STATEMENT touch_chat AS
+  INSERT INTO chat.chats (id, title) VALUES ($1, left($2, 100))
+  ON CONFLICT (id) DO UPDATE SET updated_at = now();
+ALLOW STATEMENT rename_chat AS UPDATE chat.chats SET title = $2, is_named = true WHERE id = $1;
+ALLOW STATEMENT delete_messages AS DELETE FROM chat.messages WHERE chat_id = $1;
+ALLOW STATEMENT delete_chat AS DELETE FROM chat.chats WHERE id = $1;
+ALLOW STATEMENT earlier_question AS
+  SELECT id FROM chat.messages WHERE chat_id = $1 AND reply_to IS NULL AND id < $2
+  ORDER BY id DESC LIMIT 1;
+
 ALTER SYSTEM SET user_statements = 'listed';
 
 -- The rest is for rooms.sql.

@@ -1,32 +1,40 @@
 // Shows the chat once the user has logged in.
 
-import { Client } from "duetdb";
-import { useCallback, useMemo, useState, type ComponentType, type ReactNode } from "react";
+import type { ComponentType } from "react";
 import { createRoot } from "react-dom/client";
 
 import type { Config } from "../src/shared.js";
 import type { ChatProps } from "./chat.js";
-import { Login, type Session } from "./login.js";
-
-function App({ config, Chat }: { config: Config; Chat: ComponentType<ChatProps> }): ReactNode {
-  // Each tab has its own session, so that two users can be tried side by side.
-  const [session, setSession] = useState(
-    () => JSON.parse(sessionStorage.getItem("session") ?? "null") as Session | null,
-  );
-  const change = useCallback((next: Session | null): void => {
-    sessionStorage.setItem("session", JSON.stringify(next));
-    setSession(next);
-  }, []);
-  const logOut = useCallback(() => change(null), [change]);
-  const db = useMemo(
-    () => session && new Client(config.nodes, { refreshToken: session.refreshToken }),
-    [config, session],
-  );
-  if (!session || !db) return <Login config={config} onLogin={change} />;
-  return <Chat db={db} user={session.user} model={config.model} onLogOut={logOut} />;
-}
+import { Login, passwords } from "./login.js";
+import { openId } from "./openid.js";
 
 export async function show(Chat: ComponentType<ChatProps>): Promise<void> {
   const config = (await (await fetch("config.json")).json()) as Config;
-  createRoot(document.getElementById("app")!).render(<App {...{ config, Chat }} />);
+  const { nodes, issuer, model } = config;
+  const method = issuer ? openId(nodes, issuer) : passwords(nodes);
+  const root = createRoot(document.getElementById("app")!);
+
+  const onLogIn = (user: string, password: string): Promise<void> =>
+    showAfter(() => method.logIn(user, password));
+  const onExpired = (): void => void showAfter(method.forget);
+  function onLogOut(): void {
+    // The next user must not continue under the id of this user's chat.
+    history.replaceState(null, "", location.pathname);
+    void showAfter(method.logOut);
+  }
+
+  /** Runs an action, and then shows the chat or the form. */
+  async function showAfter(action?: () => Promise<void> | void): Promise<void> {
+    let problem;
+    try {
+      await action?.();
+      const session = await method.resume();
+      if (session) return root.render(<Chat {...session} {...{ model, onLogOut, onExpired }} />);
+    } catch (error) {
+      problem = (error as Error).message;
+    }
+    root.render(<Login {...{ config, problem, onLogIn }} />);
+  }
+
+  await showAfter();
 }

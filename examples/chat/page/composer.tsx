@@ -1,6 +1,9 @@
 // The field in which the user writes a question.
 
+import { ArrowUp, Paperclip, Square } from "lucide-react";
 import { useRef, useState, type KeyboardEvent, type ReactNode } from "react";
+
+import { IconButton, isSubmit } from "./controls.js";
 
 interface Props {
   onSend: (body: string, file: File | undefined) => Promise<void>;
@@ -15,6 +18,7 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
   const [isSending, setSending] = useState(false);
   const [problem, setProblem] = useState("");
   const picker = useRef<HTMLInputElement>(null);
+  const field = useRef<HTMLTextAreaElement>(null);
   const canSend = !isSending && Boolean(body.trim() || file);
 
   function run(action: () => Promise<void>): void {
@@ -25,13 +29,15 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
   // The text stays in the field if `onSend` fails.
   async function send(): Promise<void> {
     setSending(true);
+    // The pressed button is about to be disabled, and would lose the focus.
+    field.current?.focus();
     await onSend(body.trim(), file).finally(() => setSending(false));
     setBody("");
     setFile(undefined);
   }
 
   function onKeyDown(event: KeyboardEvent): void {
-    if (event.key !== "Enter" || event.shiftKey || event.nativeEvent.isComposing) return;
+    if (!isSubmit(event)) return;
     event.preventDefault();
     if (canSend) run(send);
   }
@@ -40,6 +46,7 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
     <div className="composer">
       {problem && <p role="alert">{problem}</p>}
       <textarea
+        ref={field}
         aria-label="Message"
         placeholder="Write a message"
         rows={1}
@@ -59,19 +66,29 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
             target.value = "";
           }}
         />
-        {file ? (
+        {takesFiles && (
+          <IconButton
+            label="Attach a file"
+            icon={Paperclip}
+            onClick={() => picker.current?.click()}
+          />
+        )}
+        {file && (
           <button className="file" title="Remove" onClick={() => setFile(undefined)}>
             {file.name} ×
           </button>
-        ) : (
-          <button className="quiet" disabled={!takesFiles} onClick={() => picker.current?.click()}>
-            Attach a file
-          </button>
         )}
-        {onStop && <button onClick={() => run(onStop)}>Stop</button>}
-        <button className="primary" disabled={!canSend} onClick={() => run(send)}>
-          Send
-        </button>
+        <span className="gap" />
+        {onStop && (
+          <IconButton label="Stop" icon={Square} className="stop" onClick={() => run(onStop)} />
+        )}
+        <IconButton
+          label="Send"
+          icon={ArrowUp}
+          className="primary"
+          disabled={!canSend}
+          onClick={() => run(send)}
+        />
       </div>
     </div>
   );

@@ -2,19 +2,19 @@
 
 import { useChat } from "@ai-sdk/react";
 import { lastAssistantMessageIsCompleteWithApprovalResponses, type UIMessage } from "ai";
-import type { Client } from "duetdb";
+import { textOf, type Client } from "duetdb";
 import { DuetChatTransport } from "duetdb/ai";
-import { Fragment, useEffect, useMemo, type ReactNode } from "react";
+import { useLiveRows } from "duetdb/react";
+import { Fragment, useEffect, useMemo, useState, type ReactNode } from "react";
 
 import { TABLES, type Message } from "../src/shared.js";
+import { hasEarlier, touchChat } from "./chats.js";
 import { Composer } from "./composer.js";
 import { Answer, Question } from "./exchange.js";
 
 interface Props {
   db: Client;
   chatId: string;
-  /** The user's live rows. */
-  rows: readonly Message[];
 }
 
 /** The metadata of an answer that is not complete. */
@@ -24,49 +24,100 @@ interface Ending {
   finishReason?: string;
 }
 
+/** A chat opens with this many questions, and shows as many more at each request. */
+const PAGE_QUESTIONS = 50;
+/** The largest `last` of the transport. Beyond it, the page loads the whole chat. */
+const LAST_MAX = 1000;
+/** The shortest time between two renderings of a growing answer. */
+const RENDER_MS = 50;
+const SUGGESTIONS = [
+  "Compare three sorting algorithms in a table",
+  "Write a function in Python that reverses a text",
+  "todo: Buy milk",
+];
+
 function isWaiting(message: UIMessage | undefined): boolean {
   return message?.parts.some((it) => "state" in it && it.state === "approval-requested") ?? false;
 }
 
-export function Conversation({ db, chatId, rows }: Props): ReactNode {
+export function Conversation({ db, chatId }: Props): ReactNode {
   const transport = useMemo(() => new DuetChatTransport(db, TABLES), [db]);
   const chat = useChat({
     id: chatId,
     transport,
+    throttle: RENDER_MS,
     sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithApprovalResponses,
   });
   const { messages, status, setMessages, resumeStream } = chat;
+  const [problem, setProblem] = useState("");
   // This also loads the history, and resumes an unfinished answer.
-  useEffect(
-    () => transport.watch(chatId, { setMessages, resumeStream }),
-    [transport, chatId, setMessages, resumeStream],
-  );
-  const isBusy = status === "submitted" || status === "streaming" || isWaiting(messages.at(-1));
-  const stored = new Map(rows.map((row) => [row.id, row]));
+  useEffect(() => {
+    const onError = (error: unknown): void => setProblem((error as Error).message);
+    return transport.watch(chatId, { setMessages, resumeStream, last: PAGE_QUESTIONS, onError });
+  }, [transport, chatId, setMessages, resumeStream]);
+  const latest = useLiveRows<Message>(db, TABLES.messages, { where: { chat_id: chatId }, last: 1 });
+  const isEmpty = latest.status === "live" && latest.rows.length === 0 && messages.length === 0;
+  const isStreaming = status === "submitted" || status === "streaming";
+  const isBusy = isStreaming || isWaiting(messages.at(-1));
+  const questions = messages.filter(({ role }) => role === "user");
+  const canShowEarlier = useHasEarlier(db, chatId, messages);
 
-  async function send(text: string, file: File | undefined): Promise<void> {
-    const picked = new DataTransfer();
-    if (file) picked.items.add(file);
+  function run(action: Promise<void>): void {
+    setProblem("");
+    action.catch((error: Error) => setProblem(error.message));
+  }
+
+  /** Lists the chat, and then starts a request of `useChat`. */
+  async function ask(title: string, request: () => Promise<void>): Promise<void> {
+    await touchChat(db, chatId, title);
     // `useChat` reads one answer at a time. The worker still completes the previous one.
     await chat.stop();
-    void chat.sendMessage({ text, files: picked.files });
+    run(request());
+  }
+
+  function send(text: string, file?: File): Promise<void> {
+    const picked = new DataTransfer();
+    if (file) picked.items.add(file);
+    return ask(text || file!.name, () => chat.sendMessage({ text, files: picked.files }));
+  }
+
+  function edit({ id, parts, metadata }: UIMessage, text: string): Promise<void> {
+    const files = parts.filter(({ type }) => type === "file");
+    return ask(text, () =>
+      chat.sendMessage({ messageId: id, parts: [...files, { type: "text", text }], metadata }),
+    );
+  }
+
+  async function showEarlier(): Promise<void> {
+    const last = questions.length + PAGE_QUESTIONS;
+    const stored = await transport.history(chatId, last <= LAST_MAX ? { last } : {});
+    setMessages((shown) => {
+      const first = stored.findIndex(({ id }) => id === shown[0]?.id);
+      return [...stored.slice(0, Math.max(first, 0)), ...shown];
+    });
   }
 
   /** Returns the answer at a position, which is empty if that has a question. */
-  function answer(at: number, { id, role, parts, metadata }: UIMessage): ReactNode {
+  function answer(at: number, message: UIMessage): ReactNode {
+    const { id, role, metadata } = message;
     const isLast = at === messages.length - 1;
     const { error, stopped, finishReason } = (metadata ?? {}) as Ending;
-    const row = stored.get(id);
+    const row = latest.rows.find((it) => it.id === id);
     // The error of `useChat` can be that of another question.
     const isWhole = row?.reply_to && !row.ui_message?.unfinished;
+    const asked = questions.at(-1);
+    // An earlier answer has no such button, because that would delete all messages after it.
+    const regenerate = (): void =>
+      run(ask(textOf(asked!), () => chat.regenerate({ messageId: asked!.id })));
     return (
       <Answer
-        parts={role === "user" ? [] : parts}
+        message={role === "user" ? { ...message, parts: [] } : message}
         isBusy={isLast && isBusy}
         isStopped={stopped === true}
         finishReason={finishReason}
         error={error ?? (isLast && !isWhole ? chat.error?.message : undefined)}
         onRespond={(id, approved) => void chat.addToolApprovalResponse({ id, approved })}
+        onRegenerate={isLast && asked ? regenerate : undefined}
       />
     );
   }
@@ -75,24 +126,58 @@ export function Conversation({ db, chatId, rows }: Props): ReactNode {
     <>
       <div className="scroll">
         <div className="conversation" role="log">
-          {messages.length === 0 && (
-            <p className="empty">
-              Ask anything. Then reload the page during the answer: it goes on.
-            </p>
+          {isEmpty && <Welcome onPick={(text) => run(send(text))} />}
+          {canShowEarlier && (
+            <button className="earlier" disabled={isStreaming} onClick={() => run(showEarlier())}>
+              Show earlier
+            </button>
           )}
           {messages.map((message, at) => {
+            const next = messages[at + 1];
             const isQuestion = message.role === "user";
-            const file = stored.get(message.id)?.attachment;
+            const isAnswered = isQuestion && next?.role === "assistant";
+            // A new question later gets the id of its row, but the id of its answer stays.
             return (
-              <Fragment key={message.id}>
-                {isQuestion && <Question {...{ db, message, file }} />}
-                {(!isQuestion || messages[at + 1]?.role !== "assistant") && answer(at, message)}
+              <Fragment key={isAnswered ? `before ${next.id}` : message.id}>
+                {isQuestion && (
+                  <Question {...{ db, message }} onEdit={(text) => edit(message, text)} />
+                )}
+                {!isAnswered && answer(at, message)}
               </Fragment>
             );
           })}
+          {problem && <p role="alert">{problem}</p>}
         </div>
       </div>
       <Composer onSend={send} onStop={isBusy ? () => transport.stop(chatId) : undefined} />
     </>
+  );
+}
+
+/** Returns true if the chat has questions before these messages. */
+function useHasEarlier(db: Client, chatId: string, messages: UIMessage[]): boolean {
+  const first = messages.length >= PAGE_QUESTIONS ? messages[0]?.id : undefined;
+  const [known, setKnown] = useState<Record<string, boolean>>({});
+  useEffect(() => {
+    if (first === undefined) return;
+    // After a failure, the button stays. Its own request then shows the error.
+    void hasEarlier(db, chatId, first)
+      .catch(() => true)
+      .then((has) => setKnown((all) => ({ ...all, [first]: has })));
+  }, [db, chatId, first]);
+  return first !== undefined && known[first] === true;
+}
+
+function Welcome({ onPick }: { onPick: (text: string) => void }): ReactNode {
+  return (
+    <div className="empty">
+      <h2>How can I help?</h2>
+      <p>Ask anything. The answer goes on if you reload or close the page.</p>
+      {SUGGESTIONS.map((text) => (
+        <button key={text} onClick={() => onPick(text)}>
+          {text}
+        </button>
+      ))}
+    </div>
   );
 }

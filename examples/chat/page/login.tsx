@@ -1,4 +1,4 @@
-// The form for logging in.
+// The form for logging in, and the login with a password.
 
 import { Client } from "duetdb";
 import { useState, type ReactNode } from "react";
@@ -6,54 +6,83 @@ import { useState, type ReactNode } from "react";
 import type { Config } from "../src/shared.js";
 
 export interface Session {
+  db: Client;
   user: string;
-  refreshToken?: string;
+  displayName: string;
+}
+
+/** A way to log in. Each tab has its own session, so that two users can be tried side by side. */
+export interface Method {
+  /** Returns the session of this tab, if it has one. */
+  resume: () => Promise<Session | undefined>;
+  logIn: (user: string, password: string) => Promise<void>;
+  /** Removes the session from this tab. */
+  forget: () => Promise<void> | void;
+  /** Also ends the session at the provider, if there is one. */
+  logOut: () => Promise<void> | void;
 }
 
 interface Props {
   config: Config;
-  onLogin: (session: Session) => void;
+  problem: string | undefined;
+  onLogIn: (user: string, password: string) => Promise<void>;
 }
 
-export function Login({ config: { nodes, hint }, onLogin }: Props): ReactNode {
+export function passwords(nodes: string[]): Method {
+  const forget = (): void => sessionStorage.removeItem("session");
+  return {
+    resume() {
+      const stored: unknown = JSON.parse(sessionStorage.getItem("session") ?? "null");
+      const { user, refreshToken } = (stored ?? {}) as { user?: string; refreshToken?: string };
+      if (!user) return Promise.resolve(undefined);
+      return Promise.resolve({ db: new Client(nodes, { refreshToken }), user, displayName: user });
+    },
+    async logIn(user, password) {
+      const refreshToken = await new Client(nodes, { user, password }).login();
+      sessionStorage.setItem("session", JSON.stringify({ user, refreshToken }));
+    },
+    forget,
+    logOut: forget,
+  };
+}
+
+export function Login({ config: { hint, issuer }, problem, onLogIn }: Props): ReactNode {
   const [user, setUser] = useState("");
   const [password, setPassword] = useState("");
-  const [problem, setProblem] = useState("");
-
-  async function logIn(): Promise<void> {
-    try {
-      onLogin({ user, refreshToken: await new Client(nodes, { user, password }).login() });
-    } catch (error) {
-      setProblem((error as Error).message);
-    }
-  }
 
   return (
-    <form className="login" action={logIn}>
+    <form className="login" action={() => onLogIn(user, password)}>
       <h1 className="brand">Duet chat</h1>
-      <label>
-        User
-        <input
-          value={user}
-          onChange={(event) => setUser(event.target.value)}
-          autoComplete="username"
-          autoFocus
-          required
-        />
-      </label>
-      <label>
-        Password
-        <input
-          type="password"
-          value={password}
-          onChange={(event) => setPassword(event.target.value)}
-          autoComplete="current-password"
-          required
-        />
-      </label>
+      {!issuer && (
+        <>
+          <label>
+            User
+            <input
+              value={user}
+              onChange={(event) => setUser(event.target.value)}
+              autoComplete="username"
+              autoCapitalize="none"
+              autoFocus
+              required
+            />
+          </label>
+          <label>
+            Password
+            <input
+              type="password"
+              value={password}
+              onChange={(event) => setPassword(event.target.value)}
+              autoComplete="current-password"
+              required
+            />
+          </label>
+        </>
+      )}
       {problem && <p role="alert">{problem}</p>}
-      <button className="primary">Log in</button>
-      {hint && <p className="note">{hint}</p>}
+      <button className="primary" autoFocus={Boolean(issuer)}>
+        {issuer ? `Sign in with ${issuer.name}` : "Log in"}
+      </button>
+      {!issuer && hint && <p className="note">{hint}</p>}
     </form>
   );
 }

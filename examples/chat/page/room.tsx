@@ -6,6 +6,7 @@ import { Fragment, useState, type ReactNode } from "react";
 
 import type { Member, Post } from "../src/rooms.js";
 import { Composer } from "./composer.js";
+import { Markdown } from "./markdown.js";
 
 interface Props {
   db: Client;
@@ -38,7 +39,7 @@ export function Rooms({ db, user, room: open, members }: Props): ReactNode {
 
   const own = members.filter(({ who }) => who === user);
   return (
-    <>
+    <div className="rooms">
       <NameField label="New room" onEnter={create} />
       <nav aria-label="Rooms">
         {own.map(({ room }) => (
@@ -47,7 +48,7 @@ export function Rooms({ db, user, room: open, members }: Props): ReactNode {
           </a>
         ))}
       </nav>
-    </>
+    </div>
   );
 }
 
@@ -97,7 +98,7 @@ function Answer(props: { db: Client; question: Post; answer: Post | undefined })
   const { db, question, answer } = props;
   return (
     <article className="answer" aria-busy={!answer}>
-      {answer ? <p>{answer.body}</p> : <Streamed {...{ db, question }} />}
+      {answer ? <Markdown text={answer.body} /> : <Streamed {...{ db, question }} />}
       {answer?.error && <small role="alert">No answer: {answer.error}</small>}
     </article>
   );
@@ -109,7 +110,7 @@ function Streamed({ db, question }: { db: Client; question: Post }): ReactNode {
   const { rows, error } = useLiveRows<TokenRow>(db, "chat.post_tokens", { where });
   return (
     <>
-      <p>{currentAnswer(rows, where.question)}</p>
+      <Markdown text={currentAnswer(rows, where.question)} isGrowing />
       {error && <small role="alert">{error.message}</small>}
     </>
   );

@@ -5,12 +5,12 @@ import type { ReactNode } from "react";
 
 import type { Member } from "../src/rooms.js";
 import { show } from "./app.js";
-import { Chat, useChatId, type ChatProps } from "./chat.js";
+import { Chat, useFragment, type ChatProps } from "./chat.js";
 import { Room, roomOf, Rooms } from "./room.js";
 
 function ChatWithRooms(props: ChatProps): ReactNode {
   const { db, user } = props;
-  const room = roomOf(useChatId());
+  const room = roomOf(useFragment());
   const members = useLiveRows<Member>(db, "chat.members").rows;
   return (
     <Chat {...props} links={<Rooms {...{ db, user, room, members }} />}>

@@ -22,7 +22,8 @@ export async function startCluster(
   const [http, rpc] = [addresses.slice(0, 3), addresses.slice(3)];
   const nodes = http.map((address) => `http://${address}`);
   const password = process.env.DUET_ROOT_PASSWORD || randomUUID();
-  const variables = { DUET_ROOT_PASSWORD: password, DUET_CLUSTER_SECRET: randomUUID() };
+  const { DUET_OIDC = "" } = process.env;
+  const variables = { DUET_ROOT_PASSWORD: password, DUET_CLUSTER_SECRET: randomUUID(), DUET_OIDC };
   for (const [at, url] of nodes.entries()) {
     const data = join(directory, `node-${at + 1}`);
     const command = [process.env.DUET_BIN || "duet", "serve", `--data-dir=${data}`, "--pg=off"];

@@ -15,20 +15,34 @@ const USAGE = {
   outputTokens: { total: NONE, text: NONE, reasoning: NONE },
 };
 
-export const echo: Model = {
-  specificationVersion: "v4",
-  provider: "example",
-  modelId: "echo",
-  supportedUrls: {},
-  doGenerate: () => Promise.reject(new Error("the echo only streams")),
-  doStream(call) {
-    const events = respond(call);
-    const unified = events[0]?.type === "tool-call" ? "tool-calls" : "stop";
-    events.push({ type: "finish", finishReason: { unified, raw: NONE }, usage: USAGE });
-    const stream = simulateReadableStream({ chunks: events, chunkDelayInMs: 50 });
-    return Promise.resolve({ stream });
-  },
-};
+export const echo = standIn(respond);
+
+/** Stands in for the model that writes titles. It returns the first words of the question. */
+export const echoTitle = standIn(({ prompt }) => say(said(prompt).split(/\s+/, 6).join(" ")));
+
+function standIn(answer: (call: Call) => Event[]): Model {
+  return {
+    specificationVersion: "v4",
+    provider: "example",
+    modelId: "echo",
+    supportedUrls: {},
+    doGenerate: () => Promise.reject(new Error("the echo only streams")),
+    doStream(call) {
+      const events = answer(call);
+      const unified = events[0]?.type === "tool-call" ? "tool-calls" : "stop";
+      events.push({ type: "finish", finishReason: { unified, raw: NONE }, usage: USAGE });
+      const stream = simulateReadableStream({ chunks: events, chunkDelayInMs: 50 });
+      return Promise.resolve({ stream });
+    },
+  };
+}
+
+/** Returns the text of the last message, if that is the user's. */
+function said(prompt: Call["prompt"]): string {
+  const last = prompt.at(-1);
+  const parts = last?.role === "user" ? last.content : [];
+  return parts.map((part) => (part.type === "text" ? part.text : "(an image)")).join(" ");
+}
 
 function respond({ prompt, tools }: Call): Event[] {
   const last = prompt.at(-1);
@@ -36,14 +50,12 @@ function respond({ prompt, tools }: Call): Event[] {
     const isDone = last.content.some((part) => "output" in part && part.output.type === "text");
     return say(isDone ? "It is on your list." : "I have not added it.");
   }
-  const parts = last?.role === "user" ? last.content : [];
-  const said = parts.map((part) => (part.type === "text" ? part.text : "(an image)")).join(" ");
-  const title = /^todo: *(.+)/i.exec(said)?.[1];
+  const title = /^todo: *(.+)/i.exec(said(prompt))?.[1];
   if (title && tools?.length) {
     const input = JSON.stringify({ title });
     return [{ type: "tool-call", toolCallId: randomUUID(), toolName: "add_todo", input }];
   }
-  return say(`No model is configured, so I only echo. You wrote: ${said.slice(0, 2000)}`);
+  return say(`No model is configured, so I only echo. You wrote: ${said(prompt).slice(0, 2000)}`);
 }
 
 function say(text: string): Event[] {

@@ -27,7 +27,7 @@ async function end(failure?: string): Promise<never> {
 
 async function start(): Promise<void> {
   const { nodes, root } = await startCluster(processes, directory);
-  for (const file of ["schema", "rooms", "limits", "statements", "guards"]) {
+  for (const file of ["schema", "chats", "rooms", "limits", "statements", "guards"]) {
     await root.sql(readFileSync(new URL(`../${file}.sql`, import.meta.url), "utf8"));
   }
   for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);
@@ -38,7 +38,7 @@ async function start(): Promise<void> {
   const workers = { "the worker": "worker.ts", "the worker for rooms": "room-worker.ts" };
   for (const [name, file] of Object.entries(workers)) {
     const program = fileURLToPath(new URL(file, import.meta.url));
-    processes.start(name, [process.execPath, ...process.execArgv, program], login);
+    processes.start(name, [process.execPath, ...process.execArgv, program, "--allow-echo"], login);
   }
   const hint = `Try ${USERS.join(" or ")}, with the password “${PASSWORD}”.`;
   const url = await serveSite("with-rooms.tsx", { nodes, model, hint });

@@ -2,6 +2,14 @@
 
 import type { FileCell } from "duetdb";
 
+// A row of "chat.chats".
+export interface ChatChatsRow {
+  id: string;
+  title: string;
+  is_named: boolean;
+  updated_at: Date;
+}
+
 // A row of "chat.messages".
 export interface ChatMessagesRow {
   id: string;

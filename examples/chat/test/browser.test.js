@@ -2,24 +2,22 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { on, once } from "node:events";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createServer } from "node:http";
 import { createInterface } from "node:readline";
-import { json } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 
 import { Client } from "duetdb";
 
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
+import { startModel } from "./model.js";
+import { enter, logIn, PNG, press, send, shows } from "./page.js";
 
 const DUET_ROOT_PASSWORD = "correct horse battery";
-const PNG =
-  "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
 
 /** Starts the example. `pids` has the latest process of each name. */
 async function startExample(variables) {
-  const env = { ...process.env, OPENAI_BASE_URL: "", OPENAI_API_KEY: "", PORT: "0", ...variables };
+  const env = { ...process.env, OPENAI_BASE_URL: "", DUET_OIDC: "", PORT: "0", ...variables };
   const options = {
     env,
     cwd: new URL("..", import.meta.url),
@@ -43,74 +41,21 @@ async function startExample(variables) {
   return { url, pids, stop };
 }
 
-async function logIn(page, url, user, password = "correct horse") {
-  await page.goto(url);
-  await page.getByLabel("User").fill(user);
-  await page.getByLabel("Password").fill(password);
-  await page.keyboard.press("Enter");
-}
-
-async function send(page, text) {
-  await page.getByLabel("Message").fill(text);
-  await page.getByRole("button", { name: "Send" }).click();
-}
-
-/** Waits until the last answer has exactly this text. */
-function shows(page, text, { busy }) {
-  const answer = page.locator(`.answer:last-of-type[aria-busy=${busy}]`);
-  return answer.getByText(text, { exact: true }).waitFor();
-}
-
-/** Types a name into a field, and submits it. */
-async function enter(page, label, name) {
-  await page.getByLabel(label).fill(name);
-  await page.getByLabel(label).press("Enter");
-}
-
-function press(page, name) {
-  return page.getByRole("button", { name }).click();
-}
-
 describe("with a model", () => {
-  const model = createServer();
-  const requests = on(model, "request");
-  let browser, example;
+  let model, browser, example;
+  const asked = () => model.asked();
 
   before(async () => {
-    await once(model.listen(0, "127.0.0.1"), "listening");
+    model = await startModel();
     browser = await launchBrowser();
-    const OPENAI_BASE_URL = `http://127.0.0.1:${model.address().port}/v1`;
-    example = await startExample({ OPENAI_BASE_URL, OPENAI_MODEL: "test", DUET_ROOT_PASSWORD });
+    example = await startExample({ ...model.variables, DUET_ROOT_PASSWORD });
   });
 
   after(async () => {
-    model.close().closeAllConnections();
+    model.close();
     await browser?.close();
     await example?.stop();
   });
-
-  /** Waits for the worker's next request to the model. */
-  async function asked() {
-    const [request, response] = (await requests.next()).value;
-    assert.equal(request.url, "/v1/chat/completions");
-    const event = (choice) => response.write(`data: ${JSON.stringify({ choices: [choice] })}\n\n`);
-    function end(reason = "stop") {
-      event({ delta: {}, finish_reason: reason });
-      response.end("data: [DONE]\n\n");
-    }
-    return {
-      response,
-      messages: (await json(request)).messages,
-      say: (content) => event({ delta: { content } }),
-      think: (text) => event({ delta: { reasoning_content: text } }),
-      addTodo(title) {
-        const call = { name: "add_todo", arguments: JSON.stringify({ title }) };
-        event({ delta: { tool_calls: [{ index: 0, id: "call", function: call }] } });
-        end("tool_calls");
-      },
-      end,
-    };
-  }
 
   async function open(t, user, chat) {
     const page = await browser.newPage();
@@ -236,6 +181,7 @@ describe("with a model", () => {
 
     await page.reload();
     await shows(page, "One moment.", { busy: true });
+    assert.equal(await page.getByText("That is a to-do.").isVisible(), false);
     await page.getByText("Reasoning").click();
     await shows(page, "That is a to-do.", { busy: true });
     assert.deepEqual(await todos("alice"), []);
@@ -294,7 +240,7 @@ describe("with a model", () => {
     answer.end();
     await page.getByAltText("a.png").evaluate((image) => image.decode());
     const download = page.waitForEvent("download");
-    await page.locator(".question").getByRole("button").click();
+    await page.locator(".question").getByRole("button", { name: "a.png" }).click();
     assert.deepEqual(readFileSync(await (await download).path()), buffer);
   });
 

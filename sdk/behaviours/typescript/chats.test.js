@@ -61,12 +61,18 @@ async function exampleWorker(t, ns, model) {
     response.end(`data: ${JSON.stringify({ choices })}\n\n`);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const entryPoints = [path("examples/chat/src/worker.ts")];
+  // The example's own program also needs the topic of the titles.
+  const contents = `
+    import { Client } from "duetdb";
+    import { agent } from "./agent.js";
+    import { languageModel } from "./model.js";
+    await new Client().worker("chat.questions", "agent", agent(languageModel)).run();`;
+  const stdin = { contents, resolveDir: path("examples/chat/src") };
   // The package `ai` depends on CommonJS modules.
   const js =
     'import * as nodeModule from "node:module"; const require = nodeModule.createRequire(import.meta.url);';
   const options = { bundle: true, format: "esm", platform: "node", write: false, banner: { js } };
-  const [{ text }] = (await build({ ...options, entryPoints })).outputFiles;
+  const [{ text }] = (await build({ ...options, stdin })).outputFiles;
   const program = join(temporaryDirectory(t), "worker.mjs");
   writeFileSync(program, text.replace(/\bchat\.(?=messages|tokens|questions)/g, `${ns}.`));
   const env = { ...process.env, OPENAI_BASE_URL: `http://127.0.0.1:${server.address().port}` };

@@ -215,9 +215,9 @@ test("an approval outlives its tokens, and its tool writes once despite a failur
   await first.sendMessage({ text: "do" });
   assert.deepEqual([first.status, outline(first)], ["ready", WAITING]);
 
-  // Running the schema again removes the tokens, and keeps the rest.
+  // The upgrade of the schema removes the tokens, and keeps the rest.
   const schema = readFileSync(
-    new URL("../../../examples/chat/schema.sql", import.meta.url),
+    new URL("../../../examples/chat/upgrade.sql", import.meta.url),
     "utf8",
   );
   await root.sql(schema.replace(/\bchat\b/g, ns));

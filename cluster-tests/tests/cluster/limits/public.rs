@@ -167,7 +167,7 @@ async fn the_example_bounds_questions_and_not_answers() {
     let ann = root.create("ann", "user").await;
     root.ok(EXAMPLE[0]).await;
     ann.ok(&insert("user", 50_001, 0)).await;
-    for sql in EXAMPLE {
+    for sql in &EXAMPLE[1..] {
         root.ok(sql).await;
     }
     ann.ok(&insert("user", 50_000, 200_000)).await;

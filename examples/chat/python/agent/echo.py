@@ -9,6 +9,14 @@ from pydantic_ai.messages import ModelMessage, RetryPromptPart, ToolReturnPart, 
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 
 
+def _said(messages: list[ModelMessage]) -> str:
+    """Returns the text of the last message, if that is the user's."""
+    last = messages[-1].parts[-1]
+    content = last.content if isinstance(last, UserPromptPart) else ""
+    parts = [content] if isinstance(content, str) else content
+    return " ".join(part if isinstance(part, str) else "(an image)" for part in parts)
+
+
 async def _respond(
     messages: list[ModelMessage], _: AgentInfo
 ) -> AsyncIterator[str | DeltaToolCalls]:
@@ -16,9 +24,7 @@ async def _respond(
     if isinstance(last, ToolReturnPart | RetryPromptPart):
         text = "It is on your list." if last.content == "added" else "I have not added it."
     else:
-        content = last.content if isinstance(last, UserPromptPart) else ""
-        parts = [content] if isinstance(content, str) else content
-        said = " ".join(part if isinstance(part, str) else "(an image)" for part in parts)
+        said = _said(messages)
         if todo := re.match("todo: *(.+)", said, re.IGNORECASE):
             yield {0: DeltaToolCall("add_todo", json.dumps({"title": todo[1]}))}
             return
@@ -28,4 +34,10 @@ async def _respond(
         yield word
 
 
+async def _first_words(messages: list[ModelMessage], _: AgentInfo) -> AsyncIterator[str]:
+    yield " ".join(_said(messages).split()[:6])
+
+
 echo = FunctionModel(stream_function=_respond, model_name="echo")
+# Stands in for the model that writes titles.
+echo_title = FunctionModel(stream_function=_first_words, model_name="echo")

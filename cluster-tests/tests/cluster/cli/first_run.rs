@@ -394,9 +394,7 @@ async fn the_readmes_worker_and_the_next_pages_continue_its_example() {
         .succeeds("duet sql -c \"EXECUTE AS USER 'alice' (SELECT body FROM chat.messages)\"");
     assert!(rows.contains("You asked: Is anybody there?"), "{rows}");
 
-    let schema = include_str!("../../../../examples/chat/schema.sql");
-    let guide = [schema, &blocks("docs/sdk.md", "sql")[0]].concat();
-    fs::write(newcomer.path("guide.sql"), guide).unwrap();
+    fs::write(newcomer.path("guide.sql"), &blocks("docs/sdk.md", "sql")[0]).unwrap();
     newcomer.succeeds("duet sql -f guide.sql");
 
     let requests = blocks("docs/http.md", "sh").concat();

@@ -164,8 +164,11 @@ async fn assert_ready_for_the_public(root: &User) {
                     FROM system.settings";
     assert_eq!(root.cells(settings).await, json!([["listed", true, true]]));
     let checks = "SELECT constraint_name FROM system.constraints
-                  WHERE table_name = 'messages' AND constraint_type = 'CHECK'";
-    assert_eq!(root.cells(checks).await, json!([["question_size"]]));
+                  WHERE table_name = 'messages' AND constraint_type = 'CHECK' ORDER BY 1";
+    assert_eq!(
+        root.cells(checks).await,
+        json!([["question_json"], ["question_size"]])
+    );
     let groups = root
         .rows("SELECT options FROM system.consumer_groups")
         .await;

@@ -25,7 +25,10 @@ macro_rules! copies {
 type Files = &'static [(&'static str, &'static str)];
 
 const DATABASE: Files = &[
-    ("migrations/0001_schema.sql", example!("schema.sql")),
+    (
+        "migrations/0001_schema.sql",
+        concat!(example!("schema.sql"), "\n", example!("chats.sql")),
+    ),
     ("migrations/0002_limits.sql", example!("limits.sql")),
     ("migrations/0003_statements.sql", example!("statements.sql")),
     ("migrations/0004_worker.sql", example!("project/worker.sql")),
@@ -35,15 +38,24 @@ const DATABASE: Files = &[
 
 const PAGE: Files = copies!("":
     "page/app.tsx",
+    "page/chat-list.tsx",
     "page/chat.tsx",
+    "page/chats.ts",
     "page/composer.tsx",
+    "page/controls.tsx",
+    "page/conversation.css",
     "page/conversation.tsx",
     "page/exchange.tsx",
     "page/index.html",
     "page/login.tsx",
     "page/main.tsx",
+    "page/markdown.css",
+    "page/markdown.tsx",
+    "page/openid.ts",
     "page/parts.tsx",
+    "page/sidebar.css",
     "page/style.css",
+    "src/issuer.ts",
     "src/provider.ts",
     "src/serve.ts",
     "src/shared.ts",
@@ -56,6 +68,7 @@ const TYPESCRIPT_WORKER: Files = copies!("":
     "src/agent.ts",
     "src/echo.ts",
     "src/model.ts",
+    "src/titles.ts",
     "src/worker.ts",
     "test/agent.test.ts",
     "test/duet.ts",
@@ -66,6 +79,7 @@ const PYTHON_WORKER: Files = copies!("python/":
     "agent/agent.py",
     "agent/echo.py",
     "agent/model.py",
+    "agent/titles.py",
     "agent/worker.py",
     "pytest.ini",
     "test/conftest.py",

@@ -107,7 +107,7 @@ class Awaited:
             return member(*arguments, **options)
 
         member = getattr(self.job, name)
-        return call if callable(member) and name != "write" else member
+        return call if callable(member) and name not in ("write", "note") else member
 
 
 def work_async(ns, handler, **options):

@@ -42,7 +42,7 @@ export function describe(thrown: unknown): string {
 }
 
 /** Returns the start of a text, without halves of characters and without NUL. */
-function cut(whole: string, bytes: number): string {
+export function cut(whole: string, bytes: number): string {
   const clean = repaired(whole.slice(0, bytes)).replaceAll("\0", "\ufffd");
   return clean.slice(0, new TextEncoder().encodeInto(clean, new Uint8Array(bytes)).read);
 }

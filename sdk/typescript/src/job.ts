@@ -3,6 +3,7 @@
 import { namesOf, type Child, type Parent } from "./children.js";
 import type { Demand } from "./demand.js";
 import { LeaseLost } from "./errors.js";
+import { cut } from "./failure.js";
 import type { DeadLetter, Lease } from "./lease.js";
 import {
   ANY,
@@ -26,7 +27,7 @@ import { activeTraceparent } from "./telemetry.js";
 import { Answer } from "./tokens.js";
 import { Transcript, type Streaming } from "./transcript.js";
 import { decodeRow, encode, type FileCell, type Row } from "./values.js";
-import type { Writes } from "./writes.js";
+import { NOTE_MAX_BYTES, type Writes } from "./writes.js";
 
 export interface WriteOptions {
   /** The user whose rows it writes: by default the message's, and with `false` the worker. */
@@ -196,6 +197,18 @@ export class Job<R = Row> {
         throw new TypeError("a step needs a function, which it calls");
       return (await this.#steps.step(name, work)) as Awaited<T>;
     });
+  }
+
+  /**
+   * Sets the note of the step from whose function it is called. The history keeps its first 200
+   * bytes, and the console shows them to operators.
+   */
+  note(text: string): void {
+    if (typeof text !== "string") throw new TypeError("a note must be a string");
+    this.#checkRunning();
+    const writes = this.#steps.currentStep()?.writes;
+    if (!writes) throw new TypeError("a note belongs to a step; call job.note in its function");
+    writes.note = cut(text, NOTE_MAX_BYTES);
   }
 
   /**

@@ -36,6 +36,8 @@ export interface Message {
   deliveries: number;
   /** False if it has no stored steps or waits. Older nodes do not send it. */
   has_steps?: boolean;
+  /** True once all nodes take the note of a step. */
+  step_notes?: boolean;
   key?: string;
   user?: string;
   writer?: string;
@@ -240,7 +242,10 @@ export class Lease {
 
   /** Commits the writes together with a step, whose result is a JSON text. */
   async storeStep(name: string, result: string, writes: Writes, span: WorkSpan): Promise<void> {
-    const step = this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
+    const step =
+      writes.note && this.message.step_notes
+        ? this.#own("STEP", " NAME $2 RESULT $3 NOTE $4", [name, result, writes.note])
+        : this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
     await this.#commit(writes, step, false, span).catch((error: unknown) => {
       if (error instanceof DuetError) this.refusedSteps.add(error);
       throw error;

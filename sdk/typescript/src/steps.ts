@@ -151,7 +151,7 @@ export class Steps {
   }
 
   /** Returns the step from whose function it is called, if there is one. */
-  currentStep(): Pick<Call, "hasFailed"> | undefined {
+  currentStep(): Pick<Call, "hasFailed" | "writes"> | undefined {
     return this.#call;
   }
 

@@ -22,6 +22,8 @@ const PART_SQL_BYTES = 2 ** 20;
 const PART_CHARACTERS = 4 * 2 ** 20;
 /** The runs of one transaction after which the attempt fails. An outage costs one or two. */
 const RUNS_MAX = 30;
+/** A node refuses a step with a longer note. */
+export const NOTE_MAX_BYTES = 200;
 
 /** The effects of one call of a handler, or of the function of a step. */
 export class Writes {
@@ -29,6 +31,8 @@ export class Writes {
   isClosed = false;
   /** The JSON of the value that the handler of a child has returned. */
   result: string | undefined;
+  /** The note that the history keeps for a step. */
+  note = "";
   /** The sources of tokens that the job has streamed. */
   readonly streamed = new Set<unknown>();
   readonly #parts: Part[] = [];
@@ -62,6 +66,7 @@ export class Writes {
   /** Returns the same statements, for a commit that may be repeated with another end. */
   copy(): Writes {
     const copy = new Writes();
+    copy.note = this.note;
     for (const part of this.#parts) copy.#parts.push({ ...part, statements: [...part.statements] });
     return copy;
   }

@@ -11,6 +11,7 @@ from typing import Any, Literal, overload
 
 from ._children import Child, Parent, names_of, parent_of
 from ._chunks import Chunk, Unset
+from ._json import join_surrogates
 from ._lease import Lease
 from ._options import check_values
 from ._parts import ChatMessage
@@ -22,6 +23,7 @@ from ._steps import Signal, Steps
 from ._tokens import Target, TokenWriter
 from ._transcript import Stream, Transcript
 from ._values import File, Row, Upload, decode_row, encode
+from ._writes import NOTE_MAX_BYTES
 
 _WRITE = re.compile(r"\s*(insert|update|delete|merge|publish)\b", re.IGNORECASE)
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -147,6 +149,19 @@ class AsyncJob(Message):
                 if inspect.isawaitable(result):
                     result = await result
                 return await self._steps.store(step, result)
+
+    def note(self, text: str) -> None:
+        """Sets the note of the step from whose function it is called.
+
+        The history keeps its first 200 bytes, and the console shows them to operators.
+        """
+        if not isinstance(text, str):
+            raise TypeError(f"a note must be a str, not {type(text).__name__}")
+        self._lease.check()
+        if (writes := self._steps.owner()) is self._lease.writes:
+            raise RuntimeError("a note belongs to a step; call job.note in its function")
+        clean = join_surrogates(text[:NOTE_MAX_BYTES]).replace("\0", "\ufffd")
+        writes.note = clean.encode()[:NOTE_MAX_BYTES].decode(errors="ignore")
 
     async def wait_for(self, name: str, timeout: float | None = None) -> Any:
         """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.

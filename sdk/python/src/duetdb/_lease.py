@@ -194,7 +194,12 @@ class Lease:
 
     async def commit_step(self, name: str, result: str, writes: Writes) -> None:
         """Commits the writes of a step together with its result, which is JSON."""
-        await self._commit_step(self._own("STEP", " NAME $2 RESULT $3", name, result), writes)
+        # The field is there once all nodes take notes.
+        if writes.note and self.message.get("step_notes"):
+            step = self._own("STEP", " NAME $2 RESULT $3 NOTE $4", name, result, writes.note)
+        else:
+            step = self._own("STEP", " NAME $2 RESULT $3", name, result)
+        await self._commit_step(step, writes)
 
     async def spawn(self, name: str, topic: str, group: str, payload: str) -> None:
         """Commits a step that appends a child. The payload is JSON."""

@@ -117,6 +117,13 @@ class Job(Message):
             with self._steps.traced(step):
                 return wait(self._steps.store(step, function()))
 
+    def note(self, text: str) -> None:
+        """Sets the note of the step from whose function it is called.
+
+        The history keeps its first 200 bytes, and the console shows them to operators.
+        """
+        self._job.note(text)
+
     def wait_for(self, name: str, timeout: float | None = None) -> Any:
         """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.
 

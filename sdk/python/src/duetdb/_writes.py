@@ -19,6 +19,8 @@ _SQL_MAX_BYTES = 1024 * 1024
 _REQUEST_MAX_BYTES = 40 * 1024 * 1024
 # The size at which another request begins.
 _CHUNK_BYTES = 4 * 1024 * 1024
+#: A node refuses a step with a longer note.
+NOTE_MAX_BYTES = 200
 
 
 class Chunk(NamedTuple):
@@ -34,6 +36,8 @@ class Writes:
     def __init__(self) -> None:
         #: True once the step that they belong to has raised an exception.
         self.has_failed = False
+        #: The note that the history keeps for that step.
+        self.note = ""
         self._lock = threading.Lock()
         self._all: list[tuple[Statement, Mapping[str, Upload]]] = []
         self._refusal: str | None = None

@@ -13,11 +13,12 @@ import { Decline, refusalOf, showable, textForUser } from "./failures.js";
 import { rawInputOf, storedInputs, type StoredInputs } from "./inputs.js";
 import { library } from "./library.js";
 import { ModelCall, type Request } from "./model.js";
+import { note, type Facts } from "./notes.js";
 import { checkedOptions, valueFor, type AgentOptions, type Context } from "./options.js";
 import { Prompt, type Concessions } from "./prompt.js";
 import { Preparation, settingsFor, turnStarts, type TurnRecord } from "./settings.js";
 import { readHistory, summarize } from "./summary.js";
-import { runTool, type ToolSettings } from "./tools.js";
+import { callOf, runTool, type ToolSettings } from "./tools.js";
 
 /** What later steps need from a call of the model. */
 interface Turn extends TurnRecord, StoredInputs {
@@ -117,6 +118,7 @@ class Run {
 
   async #takeTurn(): Promise<Change & Turn> {
     const [{ job, options }, { message: before }] = [this.context, this.answer];
+    const began = performance.now();
     const [call, message] = await this.#callModel();
     // Before an answer has a row, a page may not know that its cancel has missed the job.
     const isStopped = job.cancelled || (job.user === undefined && (await this.answer.isStopped()));
@@ -128,6 +130,8 @@ class Run {
     const isLast =
       isStopped || !(call.isPaused || parts.slice(before.parts.length).some(needsTurn));
     const [key, usage] = [crypto.randomUUID(), await call.reportUsage()];
+    const failure = !isStopped && this.#failedCall(call, parts.slice(before.parts.length));
+    note(this.context, began, { usage, ...failure });
     if (!isLast && this.#turns.length + 1 >= options.maxTurns) {
       return { changed: {}, usage, key, rawInputs: {}, isExcess: true };
     }
@@ -145,6 +149,16 @@ class Run {
     const change = this.answer.changeTo({ ...message, parts, metadata });
     const inputs = storedInputs(this.context, Object.values(change.changed), call.rawInputs);
     return { ...change, isLast, isStopped, ...turn, ...inputs };
+  }
+
+  /** Returns the first call that has failed within a turn, and so gets no step of its own. */
+  #failedCall({ cutBy }: ModelCall, parts: Part[]): Facts | undefined {
+    const part = parts.find(({ state }) => state === "output-error");
+    if (!part) return undefined;
+    const tool = callOf(part).toolName;
+    if (cutBy) return { tool, error: "CutOff" };
+    if (part.providerExecuted) return { tool, error: "ProviderError" };
+    return { tool, error: Object.hasOwn(this.context.tools, tool) ? "InvalidInput" : "NoSuchTool" };
   }
 
   /** Streams one turn. If the provider refuses its prompt, this tries smaller and plainer ones. */

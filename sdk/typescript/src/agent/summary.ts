@@ -13,6 +13,7 @@ import { repaired } from "../values.js";
 import { Decline, refusalOf } from "./failures.js";
 import { askerOf, earlierRows, EXCHANGE, toHistory, type History } from "./history.js";
 import { ModelCall, type Request } from "./model.js";
+import { classOf, note } from "./notes.js";
 import { valueFor, type Context, type SummaryOptions } from "./options.js";
 import { summaryMessage } from "./prompt.js";
 import { settingsFor } from "./settings.js";
@@ -131,12 +132,15 @@ export async function summarize(context: Context, leaving: Leaving): Promise<Usa
   const { job, options } = context;
   const { lease } = Job.internals(job);
   const request = await requestFor(context);
+  const began = performance.now();
   let written;
   try {
     written = await write(context, request, leaving);
   } catch (error) {
     if (isA(error, RetryLater) || isA(error, Decline)) throw error;
     lease.report("the summary", error);
+    const model = typeof request.model === "string" ? request.model : request.model.modelId;
+    note(context, began, { model, error: classOf(error) });
     return undefined;
   }
   const most = Math.min(SUMMARY_MAX_CHARACTERS, Math.floor(options.historyCharacters / 4));
@@ -152,7 +156,9 @@ export async function summarize(context: Context, leaving: Leaving): Promise<Usa
   } else if (!job.cancelled) {
     lease.report("the summary", new Error("the model has written no text"));
   }
-  return written.call.reportUsage();
+  const usage = await written.call.reportUsage();
+  note(context, began, { usage, error: body || job.cancelled ? undefined : "NoText" });
+  return usage;
 }
 
 async function requestFor(context: Context): Promise<Omit<Request, "messages" | "prompt">> {

@@ -10,6 +10,7 @@ import { jsonWithBytes, repaired } from "../values.js";
 import { Stopped, type StoredAnswer } from "./answer.js";
 import { causesOf, isVerdict } from "./failures.js";
 import { wellFormed } from "./model.js";
+import { classOf, note } from "./notes.js";
 import type { Context, Settings } from "./options.js";
 
 /** The name of a step has at most 256 bytes, so a longer id of a call is cut. */
@@ -50,16 +51,18 @@ export async function runTool(
 ): Promise<void> {
   const part = answer.message.parts[call.at] as Part;
   const name = `tool:${repaired(String(part.toolCallId).slice(0, ID_MAX_CHARACTERS))}`;
-  let [hasBegun, hasReturned] = [false, false];
+  const tool = callOf(part).toolName;
+  let [hasBegun, hasReturned, began] = [false, false, 0];
   try {
     await answer.step(name, async () => {
       const settings = await call.settings();
       if (await answer.isStopped()) throw new Stopped();
       context.job.signal.throwIfAborted();
-      hasBegun = true;
+      [hasBegun, began] = [true, performance.now()];
       const approvedBy = answer.message.decidedBy?.[approvalOf(part)?.id ?? ""];
       const result = await execute(context, part, { ...call, approvedBy }, settings);
       hasReturned = true;
+      note(context, began, { tool });
       const output = wellFormed(result, jsonWithBytes);
       return { changed: { [call.at]: { ...part, state: "output-available", output } } };
     });
@@ -67,7 +70,7 @@ export async function runTool(
     const { lease, steps } = Job.internals(context.job);
     await steps.postpone(error);
     if (!hasBegun || context.job.signal.aborted || endsAttempt(error)) throw error;
-    const subject = `the tool ${callOf(part).toolName}`;
+    const subject = `the tool ${tool}`;
     const misfits = (cause: Record<string, unknown>): boolean =>
       lease.refusedSteps.has(cause) && SCHEMA_STATES.test(String(cause.sqlstate));
     if (context.options.deadLetterOnSchemaError && causesOf(error).some(misfits)) {
@@ -79,7 +82,10 @@ export async function runTool(
     const shown = repaired(text.slice(0, ERROR_MAX_CHARACTERS)) || "The tool has failed.";
     // If a stopping worker returned the job here, the next one would call the tool again.
     lease.stopsBetweenSteps = false;
-    await answer.step(name, () => ({ changed: { [call.at]: failed(part, shown) } }));
+    await answer.step(name, () => {
+      note(context, began, { tool, error: classOf(error) });
+      return { changed: { [call.at]: failed(part, shown) } };
+    });
     lease.stopsBetweenSteps = true;
   }
 }

@@ -101,12 +101,15 @@ class Answer:
         """Returns the part of a call in this turn, unless its tool is hidden from the page."""
         return MessageBuilder(self.message).call(call_id)
 
-    async def add(self, name: str, chunks: list[Part], result: object = None) -> None:
-        """Adds chunks to the message, and stores it in a step with this result."""
+    async def add(
+        self, name: str, chunks: list[Part], result: object = None, note: str = ""
+    ) -> None:
+        """Adds chunks to the message, and stores it in a step with this result and note."""
 
         def store() -> object:
             self.check_stop()
             self.write(message)
+            self.job.note(note)
             return result
 
         message = revised(self.continued(chunks))

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
@@ -25,6 +26,7 @@ from .._errors import Cancelled
 from .._json import dumps, join_surrogates, loads
 from .._parts import ChatMessage, Part
 from ._answer import Answer, revised, with_usage
+from ._notes import note
 from ._output import with_call, with_text, without_draft, without_input
 from ._refusals import Requests, is_openai, models_of
 from ._usage import Usage, request_size, usage_of
@@ -114,6 +116,7 @@ class ModelSteps:
         answer, job = self._answer, self._answer.job
         answer.check_stop()
         await answer.announce_call()
+        began = time.monotonic()
         async with aclosing(self._chunks(open_stream)) as chunks:
             into, columns = answer.tables["tokens"], answer.columns
             streamed = await job.stream(chunks, into, columns=columns, message=answer.message)
@@ -129,7 +132,13 @@ class ModelSteps:
         }
         if self.requests.remedies:
             outcome["remedies"] = self.requests.remedies
-        await answer.report(outcome["usage"])
+        await answer.report(usage := outcome["usage"])
+        # A hook can skip the request, or refuse its response.
+        model, error = (
+            usage[-1]["model"] if usage else "",
+            "ModelRetry" if "retry" in outcome else None,
+        )
+        job.note(note(began, model=model, usage=usage, error=error))
         answer.write(self._show(outcome))
         return outcome
 

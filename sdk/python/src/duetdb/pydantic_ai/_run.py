@@ -152,7 +152,8 @@ async def converse(
                 async for event in events:
                     if isinstance(event, ToolResultEvent):
                         models.note_result(event.part)
-                        await tools.note_result(event.part)
+                        tool = run.ctx.deps.tool_manager.get_tool_def(event.part.tool_name)
+                        await tools.note_result(event.part, is_known=tool is not None)
                     elif event.event_kind == "model_response_rejected":
                         answer.withdraw_draft()
 

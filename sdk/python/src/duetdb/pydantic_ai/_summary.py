@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +29,7 @@ from ._answer import Answer, revised, with_usage
 from ._failures import is_overflow, reason_of
 from ._history import History, earlier_rows, in_order
 from ._model import check_complete
+from ._notes import class_of, note
 from ._shorten import INTRODUCTION, cut, fitted, size
 from ._usage import Usage, usage_of
 
@@ -169,6 +171,7 @@ class Summaries:
             )
         await answer.announce_call()
         usage: list[Usage] = []
+        began, failure = time.monotonic(), None
         try:
             text = await self._text(transcript, usage)
         except Cancelled:
@@ -178,12 +181,18 @@ class Summaries:
             if isinstance(later := reason_of(error), RetryLater):
                 raise later from error
             log.error("the summary of a chat has failed", exc_info=error)
+            failure = class_of(error)
         else:
             tables = {"summaries": self.settings["table"], "messages": answer.tables["messages"]}
             sql = _STORE.format(**{name: qualified(each) for name, each in tables.items()})
             values = [_key(covered[0]), _key(covered[-1]), _digest(covered), text]
             job.write(sql, values, as_user=job.user or job.writer or False)
         await answer.report(usage)
+        model = self.settings.get("model") or self.agent_model or ""
+        name = model if isinstance(model, str) else model.model_name
+        job.note(
+            note(began, model=usage[-1]["model"] if usage else name, usage=usage, error=failure)
+        )
         answer.write(revised(with_usage(answer.message, usage)))
         return {"usage": usage}
 

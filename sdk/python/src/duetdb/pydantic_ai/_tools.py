@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import re
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
@@ -44,13 +45,14 @@ from .._writes import Writes
 from ._answer import Answer, Stopped, revised
 from ._failures import Decline
 from ._history import denial
+from ._notes import class_of, note
 from ._usage import reported
 
 log = logging.getLogger("duetdb")
 
 #: The result of a call's step. It has one of `result`, `retry`, `error` and `needs_approval`,
 #: or the `chunks` that show the outcome of a call whose tool has not run. `usage` is what the tool
-#: has added to that of the run, as a sub-agent does.
+#: has added to that of the run, as a sub-agent does. `class` is that of the error.
 Outcome: TypeAlias = dict[str, Any]
 Execute: TypeAlias = Callable[[], Awaitable[Any]]
 
@@ -153,7 +155,7 @@ class ToolSteps:
             raise ToolFailed(outcome.get("error", "The call was refused, and has not run."))
         return _result(outcome)
 
-    async def note_result(self, result: ToolReturnPart) -> None:
+    async def note_result(self, result: ToolReturnPart, *, is_known: bool) -> None:
         """Stores the result of a call that has had no step, such as one with invalid input."""
         call_id = result.tool_call_id
         if "result" in (outcome := self._outcomes.get(call_id, {})):
@@ -166,7 +168,13 @@ class ToolSteps:
             for chunk in chunks:
                 if "errorText" in chunk:
                     chunk["errorText"] = _short(chunk["errorText"])
-            await self._answer.add(self._step(call_id), chunks, {"chunks": chunks})
+            error = None
+            if result.outcome in ("failed", "retried"):
+                refusal = "InvalidInput" if is_known else "NoSuchTool"
+                error = "CutOff" if self._answer.cut_by else refusal
+            # A model can make the name of a tool up from a user's text.
+            text = note(time.monotonic(), tool=result.tool_name if is_known else "", error=error)
+            await self._answer.add(self._step(call_id), chunks, {"chunks": chunks}, text)
             self._outcomes[call_id] = {"chunks": chunks}
 
     async def approve(self, calls: list[ToolCallPart]) -> DeferredToolResults:
@@ -264,19 +272,19 @@ class ToolSteps:
     async def _run(self, step: Step, call: ToolCallPart, execute: Execute) -> Any:
         if await self._answer.is_stopped():
             raise Stopped
-        before = copy(self._usage)
+        before, began = copy(self._usage), time.monotonic()
         outcome = await self._outcome(call, execute)
         used = {
             "usage": _USAGE.dump_python(self._usage - before, mode="json", exclude_defaults=True)
         }
         if "result" in outcome:
             try:
-                return await self._store(step, call, _storable(call, outcome | used))
+                return await self._store(step, call, _storable(call, outcome | used), began)
             except Error as error:
                 if isinstance(error, LeaseLost) or is_transient(error):
                     raise
                 outcome = self._failure(call, error)
-        return await self._store(step._replace(writes=Writes()), call, outcome | used)
+        return await self._store(step._replace(writes=Writes()), call, outcome | used, began)
 
     async def _outcome(self, call: ToolCallPart, execute: Execute) -> Outcome:
         job = self._answer.job
@@ -289,9 +297,9 @@ class ToolSteps:
         except ApprovalRequired:
             return {"needs_approval": True}
         except (ModelRetry, ToolRetryError) as error:
-            return {"retry": _short(str(error))}
+            return {"retry": _short(str(error)), "class": "ModelRetry"}
         except (ToolFailed, ToolFailedError) as error:
-            return {"error": _short(str(error))}
+            return {"error": _short(str(error)), "class": "ToolFailed"}
         except (Cancelled, Decline, LeaseLost, Reject, RetryLater):
             raise
         except Exception as error:
@@ -311,9 +319,12 @@ class ToolSteps:
         if self._rejects_schema_errors and is_refused:
             raise Reject(f"a write of the tool {call.tool_name} does not fit the schema") from error
         log.error("the tool %s has failed", call.tool_name, exc_info=error)
-        return {"error": _short(self._explain(error))}
+        return {"error": _short(self._explain(error)), "class": class_of(error)}
 
-    async def _store(self, step: Step, call: ToolCallPart, outcome: Outcome) -> Any:
+    async def _store(self, step: Step, call: ToolCallPart, outcome: Outcome, began: float) -> Any:
+        tokens = _USAGE.validate_python(outcome["usage"])
+        usage = [reported("", tokens)] if tokens.total_tokens else []
+        step.writes.note = note(began, tool=call.tool_name, usage=usage, error=outcome.get("class"))
         step.writes.add(self._answer.reply(await self._show(call, outcome)), {})
         return await self._answer.job._steps.store(step, outcome)
 

@@ -11,6 +11,7 @@ import { SqlPage } from "./sql/page";
 import { TablesPage } from "./tables/page";
 import { TopicsPage } from "./topics/page";
 import { Reporter, type Report } from "./ui/action";
+import { currentAddress } from "./ui/query";
 import { Failure } from "./ui/states";
 import { UsersPage } from "./users/page";
 
@@ -26,7 +27,7 @@ const THEME = "duet.theme";
 
 function route(): string[] {
   try {
-    return location.hash.split("/").slice(1).map(decodeURIComponent);
+    return currentAddress()[0].split("/").slice(1).map(decodeURIComponent);
   } catch {
     return [];
   }
@@ -49,7 +50,11 @@ function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }
   const main = useRef<HTMLElement>(null);
   const page = PAGES.find((each) => each.path === path) ?? PAGES[0];
   useEffect(() => {
+    let [shown] = currentAddress();
     function navigated(): void {
+      // A change of the filters keeps the focus and the position.
+      if (shown === currentAddress()[0]) return;
+      [shown] = currentAddress();
       setRoute(route());
       setReport(undefined);
       main.current?.focus({ preventScroll: true });

@@ -12,7 +12,7 @@ export interface Session {
   remove: (path: string) => Promise<void>;
 }
 
-/** The address of a page is `#/PAGE/id/rest…`. */
+/** The address of a page is `#/PAGE/id/rest…?query`. */
 export interface PageProps {
   session: Session;
   id?: string;

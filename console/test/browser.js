@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 
+import { until } from "../../sdk/typescript/test/harness.js";
+
 export const MARKUP = `<img src=x onerror=alert(1)><b>bold</b>`;
 
 export async function logIn(page, user = "root", password = process.env.DUET_PASSWORD) {
@@ -40,6 +42,14 @@ export function go(page, name) {
 /** Returns the rows of a table that contain a text. */
 export function rows(page, table, hasText) {
   return page.getByRole("table", { name: table }).locator("tbody tr").filter({ hasText });
+}
+
+/** Waits until the list has exactly the messages with these payloads. */
+export async function listsPayloads(page, payloads) {
+  const cells = rows(page, "Messages").locator("td[data-title=Payload]");
+  await until(
+    async () => (await cells.allInnerTexts()).map((text) => text.trim()).join() === payloads.join(),
+  );
 }
 
 export function press(within, name) {

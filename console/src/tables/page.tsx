@@ -9,15 +9,8 @@ import { address, duration } from "../text";
 import { usePoll } from "../ui/poll";
 import { Empty, Progress } from "../ui/states";
 import { Table, type Column } from "../ui/table";
-import { OwnedRows, Rows, type Listed } from "./rows";
-
-interface TableColumn {
-  column_name: string;
-  data_type: string;
-  is_nullable: boolean;
-  is_primary_key: boolean;
-  column_default: string | null;
-}
+import { hasOwners, loadShape, type Listed, type Shape, type TableColumn } from "./definition";
+import { OwnedRows, Rows } from "./rows";
 
 interface Policy {
   policyname: string;
@@ -28,8 +21,7 @@ interface Policy {
   with_check: string | null;
 }
 
-interface Definition {
-  columns: TableColumn[];
+interface Definition extends Shape {
   policies: Policy[];
   hasRowSecurity: boolean;
 }
@@ -67,22 +59,17 @@ const POLICIES: Column<Policy>[] = [
   { title: "With check", kind: "wide", cell: (policy) => code(policy.with_check) },
 ];
 
-async function loadDefinition(
-  db: Client,
-  name: string[],
-  signal: AbortSignal,
-): Promise<Definition> {
+async function loadDefinition(db: Client, table: Listed, signal: AbortSignal): Promise<Definition> {
   const read = async <R,>(sql: string): Promise<R[]> =>
-    (await db.sql<R>(sql, name, { signal })).rows;
-  const [columns, policies, secured] = await Promise.all([
-    read<TableColumn>(`SELECT * FROM system.columns WHERE namespace_id = $1 AND table_name = $2
-      ORDER BY ordinal_position`),
+    (await db.sql<R>(sql, [table.namespace_id, table.table_name], { signal })).rows;
+  const [shape, policies, secured] = await Promise.all([
+    loadShape(db, table, signal),
     read<Policy>(`SELECT * FROM pg_catalog.pg_policies WHERE schemaname = $1 AND tablename = $2
       ORDER BY policyname`),
     read(`SELECT 1 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
       WHERE nspname = $1 AND relname = $2 AND relrowsecurity`),
   ]);
-  return { columns, policies, hasRowSecurity: secured.length > 0 };
+  return { ...shape, policies, hasRowSecurity: secured.length > 0 };
 }
 
 function Policies({ policies, hasRowSecurity }: Definition): VNode {
@@ -110,24 +97,22 @@ function Policies({ policies, hasRowSecurity }: Definition): VNode {
 function Details(props: { session: Session; table: Listed; owner?: string }): VNode {
   const { session, table } = props;
   const load = useCallback(
-    (signal: AbortSignal) =>
-      loadDefinition(session.db, [table.namespace_id, table.table_name], signal),
+    (signal: AbortSignal) => loadDefinition(session.db, table, signal),
     [session, table],
   );
   const polled = usePoll(load);
   if (!polled.data) return <Progress of={polled} />;
   const { columns, hasRowSecurity } = polled.data;
-  const order = columns.filter((of) => of.is_primary_key).map((of) => of.column_name);
   return (
     <>
       <p class="quiet">
         <span class="badge">{table.table_type}</span> {properties(table)}
       </p>
       <h2>Rows</h2>
-      {["USER", "STREAM"].includes(table.table_type) && session.role !== "user" ? (
-        <OwnedRows {...props} order={order} hasRowSecurity={hasRowSecurity} />
+      {hasOwners(table) && session.role !== "user" ? (
+        <OwnedRows {...props} shape={polled.data} hasRowSecurity={hasRowSecurity} />
       ) : (
-        <Rows session={session} table={table} order={order} />
+        <Rows session={session} table={table} shape={polled.data} />
       )}
       <h2>Columns</h2>
       <Table label="Columns" columns={COLUMNS} rows={columns} keyOf={(of) => of.column_name} />

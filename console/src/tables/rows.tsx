@@ -1,7 +1,8 @@
 // The rows of a table, page by page, and the choice of their owner.
 
+import { DuetError } from "duetdb";
 import type { VNode } from "preact";
-import { useCallback, useState } from "preact/hooks";
+import { useCallback } from "preact/hooks";
 
 import { isAdmin, type Session } from "../session";
 import { columnsOf, PAGE_ROWS } from "../sql/results";
@@ -9,25 +10,17 @@ import type { Result } from "../sql/statement";
 import { address, bytes, count, literal, quoted } from "../text";
 import { fields } from "../ui/form";
 import { usePoll } from "../ui/poll";
-import { Empty, Progress } from "../ui/states";
+import { currentAddress, setQuery, useQuery, withQuery } from "../ui/query";
+import { Empty, Failure, Progress } from "../ui/states";
 import { Table, type Column } from "../ui/table";
-
-/** A row of `system.tables`. */
-export interface Listed {
-  table_id: string;
-  namespace_id: string;
-  table_name: string;
-  table_type: string;
-  access_level: string | null;
-  ttl_seconds: bigint | null;
-  durable: boolean;
-}
+import type { Listed, Shape } from "./definition";
+import { Filters } from "./filters";
+import { queryOf, viewOf } from "./view";
 
 interface Props {
   session: Session;
   table: Listed;
-  /** The columns of the primary key. */
-  order: string[];
+  shape: Shape;
   owner?: string;
 }
 
@@ -36,54 +29,72 @@ interface Owner {
   bytes: bigint | null;
 }
 
+type Loaded = Partial<Result> & { request: string; first: number; error?: DuetError };
+
 const OWNERS_MAX = 50;
 
 export function Rows(props: Props & { ignoresPolicies?: boolean }): VNode {
-  const { session, table, order, owner, ignoresPolicies } = props;
-  const [first, setFirst] = useState(0);
-  const sorted = order.length > 0 ? `ORDER BY ${order.map((name) => quoted(name)).join()}` : "";
-  const query = `SELECT * FROM ${quoted(table.namespace_id, table.table_name)} ${sorted}
-    LIMIT ${PAGE_ROWS + 1} OFFSET ${first}`;
+  const { session, table, shape, owner, ignoresPolicies } = props;
+  const view = viewOf(useQuery());
+  const [query, params] = queryOf(quoted(table.namespace_id, table.table_name), shape.key, view);
   const how = ignoresPolicies ? "WITHOUT POLICIES" : "";
   const sql = owner ? `EXECUTE AS USER ${literal(owner)} ${how} (${query})` : query;
+  const [request, { first }] = [JSON.stringify({ sql, params }), view];
   const load = useCallback(
-    async (signal: AbortSignal) => {
-      const options = { body: { sql }, timeoutSeconds: 60, signal };
-      const { results } = await session.db.request<{ results: Result[] }>("/v1/api/sql", options);
-      return { ...results[0], first };
+    async (signal: AbortSignal): Promise<Loaded> => {
+      const options = { body: JSON.parse(request) as object, timeoutSeconds: 60, signal };
+      try {
+        const { results } = await session.db.request<{ results: Result[] }>("/v1/api/sql", options);
+        return { ...results[0], request, first };
+      } catch (error) {
+        // Another attempt would fail too, as with a value that does not fit its column.
+        if (error instanceof DuetError && !error.retryable) return { error, request, first };
+        throw error;
+      }
     },
-    [session, sql, first],
+    [session, request, first],
   );
   const polled = usePoll(load);
-  if (!polled.data) return <Progress of={polled} />;
-  const { schema = [], rows = [], first: shownFirst } = polled.data;
+  const { schema = [], rows = [], error, first: shownFirst = 0 } = polled.data ?? {};
   const shown = rows.slice(0, PAGE_ROWS);
+  const isOutdated = polled.data?.request !== request;
+  const goTo = (row: number): void => setQuery({ page: row > 0 ? `${row / PAGE_ROWS + 1}` : "" });
+  const sorting = { by: view.sort || (shape.key[0] ?? ""), isDescending: view.isDescending };
+  function onSort(sort: string): void {
+    const isReversed = sort === sorting.by && !sorting.isDescending;
+    setQuery({ sort, order: isReversed ? "descending" : "", page: "" });
+  }
   return (
     <>
+      <Filters columns={shape.columns.map((column) => column.column_name)} view={view} />
       <div class="toolbar">
         <span>
-          {shown.length === 0
-            ? "No rows"
-            : `Rows ${count(shownFirst + 1)} to ${count(shownFirst + shown.length)}`}
+          {isOutdated
+            ? "Loading…"
+            : shown.length > 0
+              ? `Rows ${count(first + 1)} to ${count(first + shown.length)}`
+              : `No rows${view.filters.length > 0 && first === 0 && !error ? " match" : ""}`}
         </span>
-        <button disabled={shownFirst === 0} onClick={() => setFirst(shownFirst - PAGE_ROWS)}>
+        <button disabled={first === 0} onClick={() => goTo(0)}>
+          First
+        </button>
+        <button disabled={first === 0} onClick={() => goTo(first - PAGE_ROWS)}>
           Previous
         </button>
-        <button
-          disabled={rows.length <= PAGE_ROWS}
-          onClick={() => setFirst(shownFirst + PAGE_ROWS)}
-        >
+        <button disabled={rows.length <= PAGE_ROWS} onClick={() => goTo(shownFirst + PAGE_ROWS)}>
           Next
         </button>
         <button onClick={polled.refresh}>Refresh</button>
       </div>
-      <Progress of={polled} />
+      {polled.error !== undefined && <Progress of={polled} />}
+      {error && !isOutdated && <Failure error={error} />}
       {shown.length > 0 && (
         <Table
           label="Rows"
           columns={columnsOf(schema)}
           rows={shown}
           keyOf={(_, at) => shownFirst + at}
+          sorting={{ ...sorting, onSort }}
         />
       )}
     </>
@@ -137,9 +148,15 @@ function Owners({ session, table }: Props): VNode {
 /** Shows the rows of one owner of a USER or STREAM table, or else the owners. */
 export function OwnedRows(props: Props & { hasRowSecurity: boolean }): VNode {
   const { session, table, owner, hasRowSecurity } = props;
-  const [ignoresPolicies, setIgnoresPolicies] = useState(false);
+  const ignoresPolicies = useQuery().has("hidden") && isAdmin(session);
   const choose = (event: SubmitEvent): void =>
-    location.assign(address("tables", table.table_id, fields(event).owner ?? ""));
+    location.assign(
+      withQuery(
+        address("tables", table.table_id, fields(event).owner ?? ""),
+        { page: "" },
+        currentAddress()[1],
+      ),
+    );
   return (
     <>
       <form class="toolbar" onSubmit={choose}>
@@ -154,7 +171,9 @@ export function OwnedRows(props: Props & { hasRowSecurity: boolean }): VNode {
             <input
               type="checkbox"
               checked={ignoresPolicies}
-              onChange={(event) => setIgnoresPolicies(event.currentTarget.checked)}
+              onChange={(event) =>
+                setQuery({ hidden: event.currentTarget.checked ? "yes" : "", page: "" })
+              }
             />
             Also rows that policies hide
           </label>

@@ -2,11 +2,13 @@
 
 import type { ComponentChildren, VNode } from "preact";
 
-import { count, duration, time } from "../text";
+import { duration, time } from "../text";
 import { Long } from "../ui/table";
 import { letterOf, type Delivery, type History, type Pending } from "./history";
-import { messageLink, type Place } from "./load";
+import { messageLink } from "./load";
+import { notesOf } from "./notes";
 import { Badge, meaning, named, tone, type State } from "./state";
+import { Bar, Steps, type Scale } from "./steps";
 
 interface Event {
   title: string;
@@ -15,48 +17,8 @@ interface Event {
   to?: number;
   state?: State;
   details?: ComponentChildren;
-}
-
-const STEP_STATES: Record<string, string> = {
-  done: "step stored",
-  waiting: "wait began",
-  signalled: "signal sent",
-  joined: "join ended",
-  timed_out: "time was up",
-};
-
-/** A link to the timeline of a parent or a child. */
-export function Relative(props: Place & { kind: "Parent" | "Child"; group: string }): VNode {
-  const { kind, topic_id, group, partition_id, offset } = props;
-  return (
-    <a class="text" href={messageLink(props)}>
-      {kind} {partition_id}:{offset} in {topic_id}, group {group}
-    </a>
-  );
-}
-
-function Steps({ steps, steps_omitted, leased_at }: Delivery): VNode | null {
-  if (!steps?.length) return null;
-  const began = leased_at?.getTime() ?? 0;
-  // A signal can be older than the attempt that has got it.
-  const ends = steps.map((step) => Math.max(Date.parse(step.at), began));
-  return (
-    <ol class="steps" aria-label="Steps">
-      {steps.map(({ name, state, at, child }, index) => (
-        <li>
-          <code class="text">{name}</code>{" "}
-          <span class="quiet">
-            {STEP_STATES[state] ?? state}{" "}
-            {state === "done"
-              ? `after ${duration(Date.parse(at) - Math.max(began, ...ends.slice(0, index)))}`
-              : `at ${time(new Date(at))}`}
-          </span>{" "}
-          {child?.topic && <Relative kind="Child" {...child} topic_id={child.topic} />}
-        </li>
-      ))}
-      {steps_omitted > 0 && <li class="quiet">and {count(steps_omitted)} more</li>}
-    </ol>
-  );
+  /** The attempt that this event is. */
+  delivery?: Delivery;
 }
 
 function Attempt(delivery: Delivery): VNode {
@@ -69,7 +31,6 @@ function Attempt(delivery: Delivery): VNode {
           Worker <span class="text">{worker}</span>
         </div>
       )}
-      <Steps {...delivery} />
       {error !== null && (
         <div class="bad">
           <Long text={error} />
@@ -129,6 +90,7 @@ function eventsOf({ deliveries, pending }: History, appended: number, now: numbe
             to: ended,
             state,
             details: <Attempt {...delivery} />,
+            delivery,
           }
         : { title: "Cancel", from: ended, state },
     );
@@ -144,6 +106,12 @@ function eventsOf({ deliveries, pending }: History, appended: number, now: numbe
   return events;
 }
 
+/** An attempt with a failed step is not green, even if it is done. */
+function toneOf({ state, delivery }: Pick<Event, "state" | "delivery">): string {
+  const hasError = delivery && notesOf({ deliveries: [delivery] }).some((note) => note.error);
+  return state === "done" && hasError ? "warn" : state ? tone(state) : "";
+}
+
 interface Props {
   group: string;
   history: History;
@@ -155,21 +123,18 @@ interface Props {
 export function Events({ group, history, appended, now }: Props): VNode | null {
   const events = eventsOf(history, appended, now);
   if (events.length === 0) return null;
-  const total = Math.max(1, ...events.map(({ from, to = from }) => to - appended));
-  const share = (ms: number): string => `${Math.min(Math.max(ms / total, 0), 1) * 100}%`;
+  const scale: Scale = [appended, Math.max(...events.map(({ from, to = from }) => to))];
   return (
     <ol class="timeline" aria-label={`Timeline in ${group}`}>
-      {events.map(({ title, from, to, state, details }) => (
+      {events.map(({ title, from, to, state, details, delivery }) => (
         <li>
           <div>
             <strong>{title}</strong> {state && <Badge state={state} />}
           </div>
           <span class="number">{to !== undefined && duration(Math.max(to - from, 0))}</span>
           <time class="quiet">{time(from)}</time>
-          <div class={`bar ${state ? tone(state) : ""}`} aria-hidden="true">
-            <span style={{ width: share(from - appended) }} />
-            <span style={{ width: share((to ?? from) - from) }} />
-          </div>
+          <Bar scale={scale} from={from} to={to} tone={toneOf({ state, delivery })} />
+          {delivery && <Steps delivery={delivery} scale={scale} />}
           {details && <div class="details">{details}</div>}
         </li>
       ))}

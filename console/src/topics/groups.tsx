@@ -3,12 +3,12 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 
-import { change, type Session } from "../session";
+import { change, isService, type Session } from "../session";
 import { count, duration, literal } from "../text";
 import { Action } from "../ui/action";
 import { Empty } from "../ui/states";
 import { Table, type Column } from "../ui/table";
-import { link, type Group, type Topic } from "./load";
+import { jobsLink, link, type Group, type Topic } from "./load";
 
 export interface TopicProps {
   session: Session;
@@ -133,9 +133,16 @@ export function Groups(props: TopicProps): VNode {
   const columns: Column<Group>[] = [
     {
       title: "Group",
-      cell: ({ name, isPaused }) => (
+      cell: ({ name, isPaused, hasOptions }) => (
         <>
-          <span class="text">{name}</span> {isPaused && <span class="badge warn">paused</span>}
+          {hasOptions && isService(props.session) ? (
+            <a class="text" href={jobsLink(props.topic.id, name)}>
+              {name}
+            </a>
+          ) : (
+            <span class="text">{name}</span>
+          )}{" "}
+          {isPaused && <span class="badge warn">paused</span>}
         </>
       ),
     },

@@ -1,10 +1,11 @@
-// Reads what the groups with options have done with messages, and finds those of a user or a key.
+// Reads what the groups with options have done with messages.
 
 import type { Client } from "duetdb";
 
 import { literal } from "../text";
 import type { Place } from "./load";
-import { byAge, inTurns, readOne, type Filter, type Message } from "./read";
+import { MAY_HAVE_ERROR } from "./notes";
+import type { Message } from "./read";
 
 interface Row {
   topic_id: string;
@@ -15,10 +16,11 @@ interface Row {
   key: string | null;
 }
 
-interface Step {
+export interface Step {
   name: string;
   state: string;
   at: string;
+  note?: string | null;
   /** The job that this step has spawned. */
   child?: { topic: string; group: string; partition_id: number; offset: number } | null;
 }
@@ -93,7 +95,10 @@ function rowsAt(table: string, places: Place[]): string {
   return parts.join(" UNION ALL ");
 }
 
-/** Reads the last `depth` deliveries of each message and group, and those that were redriven. */
+/**
+ * Reads the last `depth` deliveries of each message and group, and those that were redriven or have
+ * a failed tool.
+ */
 export async function loadRecords(
   db: Client,
   places: Place[],
@@ -113,7 +118,8 @@ export async function loadRecords(
       SELECT *, row_number() OVER (
         PARTITION BY topic_id, group_id, partition_id, "offset" ORDER BY delivery_id DESC) AS depth
       FROM (${rowsAt("deliveries", places)}) AS found) AS numbered
-    WHERE depth <= ${depth} OR redriven_at IS NOT NULL ORDER BY delivery_id`);
+    WHERE depth <= ${depth} OR redriven_at IS NOT NULL OR ${MAY_HAVE_ERROR}
+    ORDER BY delivery_id`);
   return {
     ids: new Set(places.map(idOf)),
     deliveries,
@@ -164,46 +170,3 @@ export function remains(row: Omit<Row, "group_id"> & { queued_at?: Date }): Mess
   const timestamp_ms = row.queued_at?.getTime() ?? Date.now();
   return { topic_id, partition_id, offset: Number(row.offset), user, key, timestamp_ms };
 }
-
-export interface Search extends Filter {
-  /** An empty text stands for all topics. */
-  topic: string;
-  limit: number;
-  /** Returns the slowest of the messages that had an attempt, instead of the newest. */
-  isBySlowness: boolean;
-  /** Also reads all unfinished messages, which have no index by user or key. */
-  readsPending: boolean;
-}
-
-const SEARCH_SECONDS = 120;
-
-/** Finds messages. With a user, it reads only that user's part of the history. */
-export async function search(db: Client, query: Search, signal: AbortSignal): Promise<Message[]> {
-  type Found = Parameters<typeof remains>[0];
-  const { topic, user, key, limit, isBySlowness } = query;
-  const given = Object.entries({ topic_id: topic, user_id: user, key }).filter(([, is]) => is);
-  const where = given.map(([name], at) => `"${name}" = $${at + 1}`).join(" AND ");
-  async function find(sql: string): Promise<Found[]> {
-    const options = { signal, timeoutSeconds: SEARCH_SECONDS };
-    const params = given.map(([, value]) => value);
-    return (await db.sql<Found>(`${sql} LIMIT ${limit}`, params, options)).rows;
-  }
-  const columns = `topic_id, partition_id, "offset", user_id, "key"`;
-  const unfinished = `SELECT DISTINCT ${columns} FROM system.pending_messages WHERE ${where}
-    ORDER BY "offset" DESC`;
-  const order = isBySlowness ? "ended_at - queued_at" : "queued_at";
-  const attempted = `SELECT * FROM (
-      SELECT ${columns}, min(queued_at) AS queued_at, max(coalesce(ended_at, now())) AS ended_at
-      FROM system.deliveries WHERE ${where} GROUP BY ${columns}) AS found
-    ORDER BY ${order} DESC, "offset" DESC`;
-  // In this order, a message that ends between the queries is still found.
-  const pending = query.readsPending && !isBySlowness ? await find(unfinished) : [];
-  const rows = new Map([...pending, ...(await find(attempted))].map(remains).map(byId));
-  const messages = await inTurns([...rows.values()], async (known) => {
-    return (await readOne(db, known, signal)) ?? known;
-  });
-  if (!isBySlowness) messages.sort(byAge);
-  return messages.slice(0, limit);
-}
-
-const byId = (message: Message): [string, Message] => [idOf(message), message];

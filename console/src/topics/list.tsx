@@ -84,10 +84,10 @@ export function Redrive(
   return <Action label="Redrive" run={run} onDone={props.onDone} />;
 }
 
-function stateColumns(topics: Topic[], records?: Records): Column<Message>[] {
+function stateColumns(topics: Topic[], only?: string, records?: Records): Column<Message>[] {
   const all = (message: Message): [string, History][] =>
     records?.ids.has(idOf(message))
-      ? queuesOf(topics, message).map(({ name }) => [name, historyOf(records, message, name)])
+      ? queuesOf(topics, message, only).map(({ name }) => [name, historyOf(records, message, name)])
       : [];
   function states(message: Message): VNode[] {
     return all(message).map(([group, history], _, { length }) => {
@@ -110,8 +110,15 @@ function stateColumns(topics: Topic[], records?: Records): Column<Message>[] {
   ];
 }
 
-/** With `isOfUser`, the messages have one user, and can be of several topics. */
-export function MessageList(props: ListProps & { messages: Message[]; isOfUser?: boolean }): VNode {
+interface Props extends ListProps {
+  messages: Message[];
+  /** Shows the states in this group only. */
+  group?: string;
+  /** True if the messages have one user, and can be of several topics. */
+  isOfUser?: boolean;
+}
+
+export function MessageList(props: Props): VNode {
   const { session, topics, messages, isOfUser } = props;
   const hasStates = isService(session) && messages.some((of) => queuesOf(topics, of).length > 0);
   const load = useCallback(
@@ -135,7 +142,7 @@ export function MessageList(props: ListProps & { messages: Message[]; isOfUser?:
       ),
     },
     { title: "Time", cell: (message) => <time>{time(message.timestamp_ms)}</time> },
-    ...(hasStates ? stateColumns(topics, records.data) : []),
+    ...(hasStates ? stateColumns(topics, props.group, records.data) : []),
     hasLetters && { title: "Error", kind: "wide", cell: (message) => <Origin {...message} /> },
     !hasLetters && { title: "Change", cell: (message) => message.op },
     !isOfUser && {

@@ -172,14 +172,18 @@ export function link(topic: string): string {
   return address("topics", topic);
 }
 
+export function jobsLink(topic: string, group: string): string {
+  return address("topics", topic, "groups", group);
+}
+
 export function messageLink({ topic_id, partition_id, offset }: Place): string {
   return address("topics", topic_id, partition_id, offset);
 }
 
-/** Returns the groups with options that get a message. */
-export function queuesOf(topics: Topic[], { topic_id }: Place): Group[] {
+/** Returns the groups with options that get a message, or only the one with this name. */
+export function queuesOf(topics: Topic[], { topic_id }: Place, name = ""): Group[] {
   const groups = topics.find((topic) => topic.id === topic_id)?.groups ?? [];
-  return groups.filter((group) => group.hasOptions);
+  return groups.filter((group) => group.hasOptions && (!name || group.name === name));
 }
 
 /** Returns the number of messages that retention has not removed. */

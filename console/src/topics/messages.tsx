@@ -1,39 +1,58 @@
 // The messages of a topic, page by page or by a search.
 
 import type { VNode } from "preact";
-import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import { change, isService } from "../session";
 import { count } from "../text";
 import { Action } from "../ui/action";
 import { fields } from "../ui/form";
 import { usePoll } from "../ui/poll";
+import { setQuery, useQuery } from "../ui/query";
 import { Empty, Progress } from "../ui/states";
 import { Found } from "./found";
 import type { TopicProps } from "./groups";
 import { MessageList } from "./list";
 import { size, sum } from "./load";
 import { PAGE_MESSAGES, Reader, type Filter } from "./read";
+import { SEARCHED_STATES, type SearchedState } from "./search";
 
-export function Messages(props: TopicProps): VNode {
-  const { session, topic, onChange } = props;
+/** A field that begins with the value in the address, and follows its changes. */
+function Field(props: Record<"label" | "name" | "placeholder" | "value", string>): VNode {
+  const { label, value, ...rest } = props;
+  const inputRef = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => {
+    if (inputRef.current) inputRef.current.value = value;
+  }, [value]);
+  return (
+    <label>
+      {label} <input ref={inputRef} autocomplete="off" {...rest} />
+    </label>
+  );
+}
+
+/** With a group, it shows that group's jobs. */
+export function Messages(props: TopicProps & { group?: string }): VNode {
+  const { session, topic, group, onChange } = props;
+  const query = useQuery();
+  const [user, key] = [query.get("user") ?? "", query.get("key") ?? ""];
   const [partition, setPartition] = useState("");
-  const [filter, setFilter] = useState<Filter>();
-  const [readsTopic, setReadsTopic] = useState(false);
-  const hasQueues = topic.groups.some((group) => group.hasOptions);
-  const usesHistory = filter && hasQueues && isService(session) && !readsTopic;
-  const view = JSON.stringify([partition, filter]);
+  const filter = useMemo(() => (user || key ? { user, key } : undefined), [user, key]);
+  const hasQueues = topic.groups.some((each) => each.hasOptions);
+  const hasStates = hasQueues && isService(session);
+  const states = hasStates ? (Object.keys(SEARCHED_STATES) as SearchedState[]) : [];
+  const state = states.find((each) => each === query.get("state"));
+  const usesHistory = group ?? state ?? (filter && hasStates && query.get("in") !== "topic");
+  const view = JSON.stringify([partition, user, key, state]);
 
-  function search(event: SubmitEvent): void {
-    const { user = "", key = "" } = fields(event);
-    setFilter(user || key ? { user, key } : undefined);
-    setReadsTopic(false);
+  function show({ user = "", key = "", state = "" }): void {
+    setQuery({ state, user, key, in: "", from: "", backlog: "" });
   }
 
   return (
     <section>
       <div class="heading">
-        <h2>{topic.hasDeadLetters ? "Dead letters" : "Messages"}</h2>
+        <h2>{group ? "Jobs" : topic.hasDeadLetters ? "Dead letters" : "Messages"}</h2>
         {topic.partitions.length > 1 && !usesHistory && (
           <label>
             Partition
@@ -67,15 +86,32 @@ export function Messages(props: TopicProps): VNode {
       {hasQueues && !isService(session) && (
         <p class="quiet">Log in with the role service to see the states of messages.</p>
       )}
-      <form class="toolbar" role="search" onSubmit={search} onReset={() => setFilter(undefined)}>
-        <label>
-          User <input name="user" placeholder="exact name" autocomplete="off" />
-        </label>
-        <label>
-          Key <input name="key" placeholder="exact key" autocomplete="off" />
-        </label>
+      <form class="toolbar" role="search" onSubmit={(event) => show(fields(event))}>
+        {hasStates && (
+          <label>
+            State
+            <select
+              name="state"
+              value={state ?? ""}
+              onChange={({ currentTarget: { form } }) =>
+                show(Object.fromEntries(new FormData(form ?? undefined)))
+              }
+            >
+              <option value="">any</option>
+              {states.map((each) => (
+                <option>{each}</option>
+              ))}
+            </select>
+          </label>
+        )}
+        <Field label="User" name="user" placeholder="exact name" value={user} />
+        <Field label="Key" name="key" placeholder="exact key" value={key} />
         <button>Search</button>
-        {filter && <button type="reset">Clear</button>}
+        {(filter ?? state) && (
+          <button type="button" onClick={() => show({})}>
+            Clear
+          </button>
+        )}
       </form>
       {usesHistory ? (
         <>
@@ -84,16 +120,19 @@ export function Messages(props: TopicProps): VNode {
             session={session}
             topics={props.topics}
             topic={topic.id}
-            filter={filter}
+            group={group}
+            state={state}
+            filter={{ user, key }}
           />
-          <p class="quiet">
-            {!filter.user && "Without a user, a search reads the topic's whole history. "}
-            For messages that are older than the history,{" "}
-            <button class="link" onClick={() => setReadsTopic(true)}>
-              search the topic itself
-            </button>
-            .
-          </p>
+          {filter && !group && !state && (
+            <p class="quiet">
+              For messages that are older than the history,{" "}
+              <button class="link" onClick={() => setQuery({ in: "topic" })}>
+                search the topic itself
+              </button>
+              .
+            </p>
+          )}
         </>
       ) : (
         <Pages key={view} {...props} partition={partition} filter={filter} />

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useCallback } from "preact/hooks";
 
-import type { PageProps } from "../session";
+import { isService, type PageProps } from "../session";
 import { count } from "../text";
 import { Chart } from "../ui/chart";
 import { usePoll } from "../ui/poll";
@@ -76,11 +76,13 @@ export function TopicsPage({ session, id, rest }: PageProps): VNode {
   const topic = polled.data?.find((each) => each.id === id);
   const props = topic && { session, topics: polled.data ?? [], topic, onChange: polled.refresh };
   const [, partition, offset] = /^(\d{1,4})\/(\d{1,15})$/.exec(rest.join("/")) ?? [];
+  const group = rest[0] === "groups" ? rest[1] : undefined;
+  const part = offset ? `message ${partition}:${offset}` : group && `group ${group}`;
   return (
     <>
-      {id !== undefined && offset ? (
+      {id !== undefined && part ? (
         <h1>
-          <a href={link(id)}>{id}</a> message {partition}:{offset}
+          <a href={link(id)}>{id}</a> <span class="text">{part}</span>
         </h1>
       ) : (
         <h1>{id ?? "Topics"}</h1>
@@ -93,7 +95,8 @@ export function TopicsPage({ session, id, rest }: PageProps): VNode {
           <a href="#/topics">See all topics.</a>
         </Empty>
       )}
-      {props && !offset && <Details key={id} {...props} />}
+      {props && !part && <Details key={id} {...props} />}
+      {props && group && <Jobs key={[id, group].join()} {...props} group={group} />}
       {props && offset && (
         <Timeline
           key={[id, ...rest].join()}
@@ -120,6 +123,19 @@ function List({ topics }: { topics: Topic[] }): VNode {
         {"CREATE TOPIC app.events;\nALTER TOPIC app.events ADD SOURCE app.orders ON INSERT;"}
       </pre>
     </Empty>
+  );
+}
+
+function Jobs(props: TopicProps & { group: string }): VNode {
+  const { session, topic } = props;
+  const groups = topic.groups.filter((each) => each.name === props.group && each.hasOptions);
+  if (!isService(session)) return <Empty>Log in with the role service to see the jobs.</Empty>;
+  if (groups.length === 0) return <Empty>This topic has no such group with options.</Empty>;
+  return (
+    <>
+      <Groups {...props} topic={{ ...topic, groups }} />
+      <Messages {...props} />
+    </>
   );
 }
 

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 
 import type { History } from "./history";
+import { isFailedTool, notesOf } from "./notes";
 
 const STATES = {
   queued: ["○", "", "It waits for a worker."],
@@ -13,6 +14,7 @@ const STATES = {
   cancelling: ["⊘", "warn", "It was cancelled, and its worker has a few seconds to finish."],
   cancelled: ["⊘", "", "A cancel has ended it."],
   done: ["✓", "good", "A worker has acknowledged it."],
+  "tool failed": ["✕", "bad", "A tool has failed, and the agent has gone on without its result."],
   "dead letter": ["✕", "bad", "The group has given it up, and moved it to its dead-letter topic."],
   dropped: ["✕", "bad", "The group has given it up, and has no dead-letter topic."],
   redriven: ["↩", "busy", "Its dead letter was returned to the group."],
@@ -66,7 +68,8 @@ export function Badges({ history }: { history: History }): VNode {
   const isRedriven = history.deliveries.some((delivery) => delivery.redriven_at);
   return (
     <>
-      <Badge state={state} /> {isRedriven && state !== "redriven" && <Badge state="redriven" />}
+      <Badge state={state} /> {isRedriven && state !== "redriven" && <Badge state="redriven" />}{" "}
+      {notesOf(history).some(isFailedTool) && <Badge state="tool failed" />}
     </>
   );
 }

@@ -8,7 +8,7 @@ import { count, duration, time } from "../text";
 import { Action } from "../ui/action";
 import { usePoll } from "../ui/poll";
 import { Empty, Progress } from "../ui/states";
-import { Events, Relative } from "./events";
+import { Events } from "./events";
 import type { TopicProps } from "./groups";
 import {
   historyOf,
@@ -20,9 +20,11 @@ import {
   type Records,
 } from "./history";
 import { Origin, Redrive, redrive, UserLink } from "./list";
-import type { Group, Place } from "./load";
+import { jobsLink, type Group, type Place } from "./load";
 import { author, decoded, indented, readOne, type Message } from "./read";
+import { RowLink } from "./row";
 import { Badges, endOf, meaning, stateOf } from "./state";
+import { Relative, Totals } from "./steps";
 
 const SHOWN_ATTEMPTS = 200;
 
@@ -81,7 +83,11 @@ function InGroup(props: Props & { group: Group; history: History }): VNode {
     <section aria-label={`Group ${group.name}`}>
       <div class="heading">
         <h2>
-          Group <span class="text">{group.name}</span> <Badges history={history} />
+          Group{" "}
+          <a class="text" href={jobsLink(message.topic_id, group.name)}>
+            {group.name}
+          </a>{" "}
+          <Badges history={history} />
         </h2>
         {end !== undefined && (
           <span>
@@ -105,6 +111,7 @@ function InGroup(props: Props & { group: Group; history: History }): VNode {
         </p>
       )}
       {!last && pending?.error && <p class="bad text">{pending.error}</p>}
+      <Totals history={history} />
       <Events
         group={group.name}
         history={history}
@@ -115,7 +122,8 @@ function InGroup(props: Props & { group: Group; history: History }): VNode {
   );
 }
 
-function Facts({ message, records }: Props): VNode {
+function Facts(props: Props): VNode {
+  const { message, records } = props;
   const { key, op, timestamp_ms } = message;
   const traceparent = message.traceparent ?? records.deliveries.at(-1)?.traceparent;
   const facts = {
@@ -123,6 +131,7 @@ function Facts({ message, records }: Props): VNode {
     User: author(message) && <UserLink name={author(message)} />,
     Key: key && <span class="text">{key}</span>,
     Change: op,
+    Row: <RowLink {...props} />,
     "Trace id": traceparent && <code class="text">{traceparent.split("-")[1]}</code>,
   };
   return (

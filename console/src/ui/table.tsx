@@ -15,17 +15,28 @@ interface Props<R> {
   rows: R[];
   /** Identifies a row, so that it keeps the focus while others come and go. */
   keyOf: (row: R, at: number) => string | number;
+  /** Makes the headings buttons. `by` is the title of the column by which the rows are sorted. */
+  sorting?: { by: string; isDescending: boolean; onSort: (title: string) => void };
 }
 
-export function Table<R>({ label, columns, rows, keyOf }: Props<R>): VNode {
+export function Table<R>({ label, columns, rows, keyOf, sorting }: Props<R>): VNode {
+  const direction = sorting?.isDescending ? "descending" : "ascending";
   return (
     <div class="table" tabIndex={0} role="group" aria-label={label}>
       <table aria-label={label}>
         <thead>
           <tr>
             {columns.map(({ title, kind }) => (
-              <th scope="col" class={kind}>
-                <span class={kind === "actions" ? "unseen" : undefined}>{title}</span>
+              <th
+                scope="col"
+                class={kind}
+                aria-sort={sorting?.by === title ? direction : undefined}
+              >
+                {sorting ? (
+                  <button onClick={() => sorting.onSort(title)}>{title}</button>
+                ) : (
+                  <span class={kind === "actions" ? "unseen" : undefined}>{title}</span>
+                )}
               </th>
             ))}
           </tr>

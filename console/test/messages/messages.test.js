@@ -6,8 +6,18 @@ import { after, before, test } from "node:test";
 import { Reject } from "duetdb";
 
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { gate, PASSWORD, setUp, until, URLS, work } from "../../../sdk/typescript/test/harness.js";
-import { confirm, go, inspect, MARKUP, open, press, rows, shows } from "../browser.js";
+import { gate, PASSWORD, setUp, URLS, work } from "../../../sdk/typescript/test/harness.js";
+import {
+  confirm,
+  go,
+  inspect,
+  listsPayloads as lists,
+  MARKUP,
+  open,
+  press,
+  rows,
+  shows,
+} from "../browser.js";
 
 const ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)";
 const TRACE = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -28,14 +38,6 @@ async function search(page, user, key) {
   await form.getByLabel("User").fill(user);
   await form.getByLabel("Key").fill(key);
   await page.keyboard.press("Enter");
-}
-
-/** Waits until the list has exactly the messages with these payloads. */
-async function lists(page, payloads) {
-  const cells = rows(page, "Messages").locator("td[data-title=Payload]");
-  await until(
-    async () => (await cells.allInnerTexts()).map((text) => text.trim()).join() === payloads.join(),
-  );
 }
 
 test("a user's name leads to their slow answer and its failed attempt", async (t) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { PASSWORD, setUp, URLS } from "../../../sdk/typescript/test/harness.js";
+import { PASSWORD, setUp, until, URLS } from "../../../sdk/typescript/test/harness.js";
 import { go, inspect, MARKUP, open, press, rows, runSql, shows } from "../browser.js";
 
 const SAY = "INSERT INTO messages (chat_id, author, body) VALUES ('trip', 'user', $1)";
@@ -77,6 +77,94 @@ test("rows come in pages, also with quotes and markup in names", async (t) => {
   await inspect(page, "markup-table");
   await press(page, "Previous");
   await shows(page, "Rows 1 to 50");
+});
+
+/** Waits until a column begins with these values, and the page has this number of rows. */
+async function has(page, column, values, length = values.length) {
+  const cells = rows(page, "Rows").locator(`td[data-title="${column}"]`);
+  await until(async () => {
+    const texts = (await cells.allInnerTexts()).map((text) => text.trim());
+    return texts.length === length && values.every((value, at) => texts[at] === String(value));
+  });
+}
+
+async function addFilter(page, column, operator, value) {
+  await page.getByLabel("Where").selectOption(column);
+  await page.getByLabel("Operator").selectOption(operator);
+  if (value !== undefined) await page.getByLabel("Value", { exact: true }).fill(value);
+  await press(page, "Add filter");
+}
+
+test("a large table is filtered, sorted and paged, also after a reload", async (t) => {
+  const { ns, root } = await setUp();
+  const text = `100%_' OR 1=1; --\\ $1 ?&#=+ ${MARKUP}`;
+  await root.sql(`CREATE TABLE orders (id INT PRIMARY KEY, total INT, "No'te" TEXT);
+    INSERT INTO orders SELECT n, n % 100, NULL FROM generate_series(1, 20000) AS s (n)`);
+  await root.sql(`UPDATE orders SET "No'te" = $1 WHERE id = 7`, [text]);
+  await root.sql(`UPDATE orders SET "No'te" = '1000 More' WHERE id = 8`);
+  const page = await open(t, browser, URLS[0]);
+  const sizes = [];
+  page.on("requestfinished", async (request) => {
+    if (!request.postData()?.includes('\\"orders\\"')) return;
+    sizes.push((await request.sizes()).responseBodySize);
+  });
+  await page.goto(`${URLS[0]}/console/#/tables/${ns}.orders`);
+  await has(page, "id", [1, 2], 50);
+  await press(page, "id");
+  await has(page, "id", [20000, 19999], 50);
+  await press(page, "total");
+  await has(page, "id", [100, 200], 50);
+  await press(page, "total");
+  await has(page, "id", [19999, 19899], 50);
+  await addFilter(page, "total", "<", "10");
+  await addFilter(page, "id", "≤", "1000");
+  await has(page, "id", [909, 809], 50);
+  await press(page, "Next");
+  await has(page, "id", [904, 804], 50);
+  await page.reload();
+  await has(page, "id", [904, 804], 50);
+  await shows(page, "Rows 51 to 100");
+  assert(await page.getByRole("button", { name: "Next" }).isDisabled());
+  assert.equal(await page.locator("th[aria-sort=descending]").innerText(), "total");
+  await inspect(page, "table-filters");
+  await page.goBack();
+  await has(page, "id", [909, 809], 50);
+
+  await addFilter(page, "No'te", "is not null");
+  await has(page, "id", [8, 7]);
+  await addFilter(page, "No'te", "contains", "0%_");
+  await has(page, "id", [7]);
+  await press(page, "Remove all");
+  await addFilter(page, "No'te", "=", text);
+  await page.reload();
+  await has(page, "No'te", [text]);
+  await inspect(page, "markup-filters");
+  await addFilter(page, "id", "=", "seven");
+  await page.getByRole("alert").getByText("seven").waitFor();
+  assert.equal(await rows(page, "Rows").count(), 0);
+  await press(page, "Remove the filter id = seven");
+  await has(page, "id", [7]);
+  assert(sizes.length > 10 && Math.max(...sizes) < 5000, String(sizes));
+});
+
+test("a user sorts a table without a primary key on a phone", async (t) => {
+  const { ns, alice, root } = await setUp();
+  await root.sql("CREATE USER TABLE log (n INT, kind TEXT)");
+  await alice.sql(`INSERT INTO log
+    SELECT n, CASE WHEN n > 2 THEN 'b' WHEN n = 2 THEN 'a' END FROM generate_series(1, 70) s (n)`);
+  const page = await open(t, browser, URLS[0], ns, PASSWORD);
+  await page.setViewportSize({ width: 375, height: 860 });
+  await page.goto(`${URLS[0]}/console/#/tables/${ns}.log`);
+  await page.getByLabel("Sort by").selectOption("kind");
+  await has(page, "kind", ["a", "b"], 50);
+  const numbers = () => rows(page, "Rows").locator("td[data-title=n]").allInnerTexts();
+  const first = await numbers();
+  await press(page, "Next");
+  await shows(page, "Rows 51 to 70");
+  assert.equal(new Set([...first, ...(await numbers())]).size, 70);
+  await page.getByLabel("Descending").check();
+  await addFilter(page, "kind", "≠", "b");
+  await has(page, "n", [1, 2]);
 });
 
 test("the other pages fit a phone", async (t) => {

@@ -44,3 +44,14 @@ def test_live_rows_show_whole_commits(root, ns):
         assert [each.more for each in islice(changes, 2)] == [True, False]
         root.sql("INSERT INTO accounts SELECT n, 0 FROM generate_series(3, 1500) AS n")
         assert len(next(live)) == 1500
+
+
+def test_writes_and_live_rows_have_their_log_index(root):
+    root.sql("""CREATE TABLE t (id INT);
+                CREATE TABLE typing (id INT) WITH (TTL_SECONDS = 5, durable = false)""")
+    with closing(root.live("t")) as live, closing(root.live("typing")) as in_memory:
+        before = next(live).log_index
+        first, last = root.batch([("INSERT INTO t VALUES (1)", []), ("SELECT 1", [])])
+        assert before < first.log_index == last.log_index == next(live).log_index
+        assert root.sql("DELETE FROM t WHERE id = 2").log_index > last.log_index
+        assert (root.sql("SELECT 1").log_index, next(in_memory).log_index) == (None, None)

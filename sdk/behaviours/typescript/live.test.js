@@ -35,6 +35,23 @@ test("live_rows_show_whole_commits", async (t) => {
   assert.deepEqual([first.value.more, last.value.more], [true, false]);
 });
 
+test("writes_and_live_rows_have_their_log_index", async (t) => {
+  const root = new Client(URLS);
+  const ns = `i${Date.now()}`;
+  await root.sql(`CREATE NAMESPACE ${ns}; CREATE TABLE ${ns}.t (id INT);
+    CREATE TABLE ${ns}.typing (id INT) WITH (TTL_SECONDS = 5, durable = false)`);
+  const [live, inMemory] = [watch(t, root.live(`${ns}.t`)), watch(t, root.live(`${ns}.typing`))];
+  await Promise.all([live.ready, inMemory.ready]);
+  const [first, last] = await root.batch([[`INSERT INTO ${ns}.t VALUES (1)`], ["SELECT 1"]]);
+  await live.has(1);
+  assert(live.states[0].logIndex < first.logIndex);
+  assert.deepEqual([last.logIndex, live.now().logIndex], [first.logIndex, first.logIndex]);
+  const none = await root.sql(`DELETE FROM ${ns}.t WHERE id = 2`);
+  assert(none.logIndex > last.logIndex);
+  assert.deepEqual(none, { rows: [], columns: [], rowCount: 0 });
+  assert.equal((await root.sql("SELECT 1")).logIndex ?? inMemory.now().logIndex, undefined);
+});
+
 test("subscriptions_share_a_stream", async (t) => {
   const { root, ns } = await setUp();
   await root.sql("CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE big (id INT, body TEXT)");

@@ -19,6 +19,9 @@ export interface Commit extends Request {
   headers: Record<string, string>;
 }
 
+/** The routes of each client, for the other entry points of this package. */
+export const apis = new WeakMap<object, Api>();
+
 export function uniqueId(): string {
   // `randomUUID` is missing in pages without TLS.
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
@@ -121,11 +124,16 @@ export class Api {
     return `${this.transport.url}${path}${user === undefined ? "?" : "&"}ticket=${ticket}`;
   }
 
-  /** Returns the decoder of each column of a table. */
-  async columns(table: string, inPayload: boolean): Promise<Decoders> {
+  /** Returns the columns of a table. */
+  async schema(table: string): Promise<Column[]> {
     const sql = `SELECT * FROM ${qualified(table)} LIMIT 0`;
     const [body] = await this.sql({ sql }, { repeat: "evenIfLate" });
-    return this.decoders(body?.schema ?? [], inPayload);
+    return body?.schema ?? [];
+  }
+
+  /** Returns the decoder of each column of a table. */
+  async columns(table: string, inPayload: boolean): Promise<Decoders> {
+    return this.decoders(await this.schema(table), inPayload);
   }
 
   decoders(schema: readonly Column[], inPayload: boolean): Decoders {

@@ -1,14 +1,13 @@
 // The client.
 
-import { Api, once } from "./api.js";
-import { follow, type Change, type FollowOptions } from "./follow.js";
+import { Api, apis, once } from "./api.js";
+import { follow, QUERY, type Change, type FollowOptions } from "./follow.js";
 import type { Handler } from "./handler.js";
 import { LiveRows, type LiveOptions } from "./live.js";
 import type { Credentials } from "./login.js";
 import {
   checked,
   checkNoOptions,
-  COUNT,
   either,
   FILES,
   FLAG,
@@ -19,7 +18,6 @@ import {
   RECORD,
   SIGNAL,
   TEXT,
-  TEXTS,
   USER,
   VECTORS,
 } from "./options.js";
@@ -101,7 +99,6 @@ const CLIENT = {
 };
 const BATCH = { idempotencyKey: KEY, timeoutSeconds: NUMBER, signal: SIGNAL };
 const REQUEST = { body: OBJECT, headers: RECORD, anonymous: FLAG, ...TIMES, signal: SIGNAL };
-const QUERY = { where: either(TEXT, RECORD), columns: TEXTS, last: COUNT };
 
 function urls(url: string | readonly string[]): string[] {
   const all = typeof url === "string" ? url.split(",") : Array.from(url);
@@ -136,6 +133,7 @@ export class Client {
     const nodes = urls(url ?? variable("DUET_URL") ?? "http://127.0.0.1:8080");
     const transport = new Transport(nodes, credentials(settings), { timeoutSeconds, retrySeconds });
     this.#api = new Api(transport, { namespace, vectors });
+    apis.set(this, this.#api);
     this.#retrySeconds = retrySeconds;
   }
 
@@ -179,7 +177,8 @@ export class Client {
     });
     const api = await this.#call(signal);
     const results = await api.sql(body, { timeoutSeconds, headers: once(idempotencyKey) });
-    return results.map((each) => api.result<Row>(each));
+    const receipt = results.at(-1)?.receipt;
+    return results.map((each) => api.result<Row>({ receipt, ...each }));
   }
 
   /**

@@ -3,8 +3,9 @@
 import { noteOrigin } from "./answers.js";
 import type { Api } from "./api.js";
 import { parameters } from "./connection.js";
+import { COUNT, either, RECORD, TEXT, TEXTS } from "./options.js";
 import { LASTING } from "./request.js";
-import { equalities } from "./sql.js";
+import { equalities, withLogIndex } from "./sql.js";
 import { Streams } from "./streams.js";
 import { Subscription, type Selection } from "./subscription.js";
 import type { User } from "./user.js";
@@ -20,6 +21,9 @@ export interface Query {
   last?: number;
 }
 
+/** The kinds of the options of a query. */
+export const QUERY = { where: either(TEXT, RECORD), columns: TEXTS, last: COUNT };
+
 export interface FollowOptions extends Query {
   /** The `position` of an earlier event of the same query, behind which the events continue. */
   after?: string;
@@ -28,15 +32,23 @@ export interface FollowOptions extends Query {
 
 /**
  * An event of a table. docs/live.md describes the kinds. A `position` is opaque. `more` is true if
- * further events of the same commit follow. `durable` is false for a table in memory.
+ * further events of the same commit follow. `durable` is false for a table in memory. In other
+ * tables, an event with a position also has its `logIndex`.
  */
-export type Change<R = Row> =
+export type Change<R = Row> = { logIndex?: number } & (
   | { kind: "row"; row: R; key: string; position?: undefined }
   | { kind: "insert" | "update" | "delete"; row: R; key: string; position: string; more?: boolean }
   | { kind: "ready"; position: string; durable?: false }
-  | { kind: "reset"; position?: undefined };
+  | { kind: "reset"; position?: undefined }
+);
 
-function selection({ where, columns, last }: Query): Selection {
+/** Returns the log index with which the id of an event begins. */
+export function logIndexOf(id: string): number {
+  return parseInt(id, 16);
+}
+
+/** Returns a query as the server takes it. */
+export function selection({ where, columns, last }: Query): Selection {
   const condition = typeof where === "string" ? where : where && equalities(where);
   return {
     where: condition ? wellFormed(condition, "the condition") : undefined,
@@ -111,6 +123,9 @@ export async function* batches<R>(
           };
           changes.push(kind === "row" ? { kind, row, key } : changed);
         }
+      }
+      for (const each of origin.isInMemory ? [] : changes) {
+        if (each.position) withLogIndex(each, logIndexOf(each.position));
       }
       subscription.signal.throwIfAborted();
       yield changes;

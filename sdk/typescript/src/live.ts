@@ -4,6 +4,7 @@ import { noteShown, type Shown } from "./answers.js";
 import type { Api } from "./api.js";
 import { batches, search, subscriber, type Change, type Query } from "./follow.js";
 import { notify } from "./platform.js";
+import { withLogIndex } from "./sql.js";
 import type { User } from "./user.js";
 import { onAbort } from "./waiting.js";
 
@@ -18,6 +19,8 @@ export interface LiveState<R> {
   /** The rows may be out of date unless this is `live`. `failed` is final. */
   status: "loading" | "live" | "reconnecting" | "failed";
   error?: Error;
+  /** The rows are those as of this log index. A table in memory has none. */
+  logIndex?: number;
 }
 
 /** The rows of a table. They are followed while somebody subscribes or iterates. */
@@ -134,7 +137,7 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
   /** Applies the whole commits among these changes. No changes mean a broken connection. */
   #apply(changes: Change<R>[]): void {
     let isLive = this.#state.status === "live" && changes.length > 0;
-    let hasChanged = false;
+    let last: Change<R> | undefined;
     for (const change of changes) {
       this.#uncommitted.push(change);
       if ("more" in change && change.more) continue;
@@ -147,20 +150,20 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
         else if (each.kind === "delete") this.#rows.delete(each.key);
         else if (each.kind !== "ready") this.#rows.set(each.key, each.row);
       }
-      [this.#position, hasChanged] = [change.position, true];
+      [this.#position, last] = [change.position, change];
     }
-    if (isLive && hasChanged) {
+    if (isLive && last) {
       const rows = [...this.#rows.values()];
       if (this.#shown) noteShown(rows, this.#shown);
-      this.#publish({ rows, status: "live" });
+      this.#publish({ rows, status: "live" }, last.logIndex);
     } else if (!isLive && this.#state.status === "live") {
       // Until `ready`, keep showing the last complete rows.
-      this.#publish({ ...this.#state, status: "reconnecting" });
+      this.#publish({ ...this.#state, status: "reconnecting" }, this.#state.logIndex);
     }
   }
 
-  #publish(state: LiveState<R>): void {
-    this.#state = state;
+  #publish(state: LiveState<R>, logIndex?: number): void {
+    this.#state = withLogIndex(state, logIndex);
     for (const call of [...this.#listeners]) call();
   }
 }

@@ -20,6 +20,8 @@ export interface Result<R = Row> {
   columns: string[];
   /** The number of returned or affected rows. */
   rowCount: number;
+  /** The log index of the commit, if the statement has committed a write. */
+  logIndex?: number;
 }
 
 /** A statement as the server takes it. */
@@ -34,6 +36,7 @@ export interface ResultBody {
   schema?: Column[];
   rows?: unknown[][];
   row_count: number;
+  receipt?: { index: number };
   /** Older nodes have only the tag instead of the next two fields. */
   tag?: string;
   rolled_back?: boolean;
@@ -53,7 +56,13 @@ export function result<R>(body: ResultBody | undefined, vectors: Vectors): Resul
     Object.fromEntries(columns.map(([name, decode], at) => [name, decode(cells[at])])),
   );
   const rowCount = body?.row_count ?? 0;
-  return { rows: rows as R[], columns: columns.map(([name]) => name), rowCount };
+  const decoded = { rows: rows as R[], columns: columns.map(([name]) => name), rowCount };
+  return withLogIndex(decoded, body?.receipt?.index);
+}
+
+/** Adds a `logIndex` that is not enumerable, so that programs can still compare and print objects. */
+export function withLogIndex<T extends object>(object: T, logIndex: number | undefined): T {
+  return Object.defineProperty(object, "logIndex", { value: logIndex, writable: true });
 }
 
 /** Returns a statement with its parameters, which runs on the rows of `asUser` if given. */

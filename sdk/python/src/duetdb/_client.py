@@ -10,7 +10,7 @@ from . import _live, _notify
 from ._api import Api, new_key
 from ._credentials import Token
 from ._job import AsyncJob
-from ._live import Change, Query
+from ._live import Change, LiveRows, Query
 from ._notify import JobStatus, Key
 from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
@@ -134,7 +134,10 @@ class AsyncClient:
         if not body:
             return []
         response = await self._api.transport.json(self._api.request(body, _key(idempotency_key)))
-        return [Result(each, self._api.vectors) for each in response["results"]]
+        results = [Result(each, self._api.vectors) for each in response["results"]]
+        for each in results:
+            each.log_index = results[-1].log_index
+        return results
 
     def transaction(self) -> AsyncTransaction:
         """Returns a transaction for `async with`, which commits unless the block raises."""
@@ -179,7 +182,7 @@ class AsyncClient:
         check_values(after=after)
         return _live.follow(self._api, table, query, after)
 
-    def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[list[Row], None]:
+    def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[LiveRows, None]:
         """Yields all rows of a table, at first and after each commit. It resumes by itself."""
         check_options(query, Query)
         return _live.live(self._api, table, query)

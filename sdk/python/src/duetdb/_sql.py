@@ -53,6 +53,8 @@ class Result(list[Row]):
         self.columns: list[str] = [column["name"] for column in schema]
         #: The number of returned or affected rows.
         self.row_count: int = body["row_count"]
+        #: The log index of the commit, if the statement has committed a write.
+        self.log_index: int | None = body.get("receipt", {}).get("index")
         decoders = [decoder(column, vectors) for column in schema]
         #: The values of each row, in the order of `columns`.
         self.tuples: list[tuple[Any, ...]] = [

@@ -22,6 +22,7 @@ def blocks(text, language):
 def tables():
     with Client() as root:
         root.sql((ROOT / "examples/chat/schema.sql").read_text())
+        root.sql((ROOT / "examples/chat/statements.sql").read_text())
         root.sql(blocks(GUIDE, "sql")[0])
 
 

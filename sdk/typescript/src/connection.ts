@@ -17,8 +17,8 @@ export class Connection {
   readonly members: Set<Subscription>;
   /** The members that wait for `ready`. Closing the connection would throw their progress away. */
   readonly loading: Set<Subscription>;
-  /** True if the node still sends the events of a subscription that has left. */
-  isWasteful = false;
+  /** True if it still carries a subscription that has left, or if a member needs a new `ready`. */
+  isOutdated = false;
   /** True while it is read only as fast as its one member takes its first rows. */
   isThrottled = false;
 
@@ -37,7 +37,9 @@ export class Connection {
     const subscriptions = this.list.map(({ table, selection, position }) => {
       return { table, ...selection, last_event_id: position };
     });
-    return { path: "/v1/api/tables/stream", body: { subscriptions } };
+    const together = this.list.flatMap(({ isTogether }, at) => (isTogether ? [at] : []));
+    const query = together.length > 1 ? `?together=${together.join(",")}` : "";
+    return { path: `/v1/api/tables/stream${query}`, body: { subscriptions } };
   }
 
   /** Removes these subscriptions, and returns those that were members. The last one closes it. */

@@ -54,6 +54,12 @@ export class Streams {
     });
   }
 
+  /** Resumes a subscription on a new connection, whose `ready` covers all earlier writes. */
+  reopen(subscription: Subscription): void {
+    for (const one of this.#connections) one.isOutdated ||= one.members.has(subscription);
+    this.#schedule();
+  }
+
   #enqueue(subscription: Subscription): void {
     if (subscription.signal.aborted) return;
     this.#waiting.add(subscription);
@@ -81,7 +87,7 @@ export class Streams {
       (one) => one.members.size < size && !one.isThrottled,
     );
     const loaded = open.filter((one) => one.loading.size === 0);
-    const isDue = this.#waiting.size > 0 || loaded.length > 1 || loaded[0]?.isWasteful;
+    const isDue = this.#waiting.size > 0 || loaded.length > 1 || loaded[0]?.isOutdated;
     if (isDue && open.length - loaded.length < LOADING_MAX) {
       const all = [...loaded.flatMap((one) => this.#remove(one)), ...this.#waiting];
       this.#waiting.clear();
@@ -100,7 +106,7 @@ export class Streams {
 
   /** Removes members of which the node does not know that they have left. */
   #evict(connection: Connection, subscriptions: Subscription[]): void {
-    if (this.#remove(connection, subscriptions).length > 0) connection.isWasteful = true;
+    if (this.#remove(connection, subscriptions).length > 0) connection.isOutdated = true;
   }
 
   /** Resumes subscriptions after a failure. They share one pause, so that they stay together. */

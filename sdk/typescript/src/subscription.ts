@@ -46,6 +46,8 @@ export class Subscription {
     readonly selection: Selection,
     /** The id of the last event, behind which a new connection continues. */
     public position: string | undefined,
+    /** True if it needs `ready` after the commits of other such subscriptions. */
+    readonly isTogether = false,
   ) {}
 
   get isLagging(): boolean {
@@ -58,7 +60,8 @@ export class Subscription {
 
   push(event: Event): void {
     const { kind, id, data } = event;
-    const isRedundant = kind === "ready" && this.#isReady && !this.#isWithinCommit;
+    const isRedundant =
+      kind === "ready" && this.#isReady && !this.#isWithinCommit && !this.isTogether;
     this.position = kind === "row" || kind === "reset" ? undefined : id;
     this.#firstRows = kind === "row" ? this.#firstRows + 1 : 0;
     this.#isWithinCommit = data?.more === true;

@@ -24,6 +24,8 @@ export interface Column {
   name: string;
   data_type: string | object;
   pg_type?: number;
+  /** Has `pk` for a column of the primary key. */
+  flags?: string[];
 }
 
 /** Matches half of a surrogate pair. Older browsers lack `isWellFormed` and `toWellFormed`. */

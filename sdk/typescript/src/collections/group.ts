@@ -1,0 +1,144 @@
+// Moves the collections of a client through the log together, so that a join sees whole commits.
+
+import { after, onAbort } from "../waiting.js";
+import type { Feed } from "./feed.js";
+import { inOneStep } from "./view.js";
+
+/** A log index usually arrives with a change. After this time, the stream is reopened for it. */
+const PATIENCE_SECONDS = 0.25;
+
+/** The collections of one client. */
+export class Group {
+  readonly #feeds = new Set<Feed>();
+  readonly #page = (globalThis as { document?: Partial<Document> }).document;
+  /** All feeds have handed over their commits up to this log index, or hold them in `#holds`. */
+  #reached = Infinity;
+  /** The log index of the newest commit for which the other feeds are expected. */
+  #expected = 0;
+  /** The commits that a collection cannot show yet, and that have changed others too. */
+  readonly #holds = new Set<{ logIndex: number }>();
+  readonly #waits = new Set<() => void>();
+  #tasks = 0;
+  #lastWrite: Promise<unknown> = Promise.resolve();
+
+  add(feed: Feed): void {
+    this.#feeds.add(feed);
+    this.#adjust();
+    onAbort(feed.signal, () => {
+      this.#feeds.delete(feed);
+      this.#adjust();
+      // A listener may have ended the feed in the middle of a step.
+      queueMicrotask(this.#advance);
+    });
+  }
+
+  /** Runs `work`, during which the collections are connected even in a hidden tab. */
+  async connected(work: () => Promise<void>): Promise<void> {
+    this.#tasks += 1;
+    this.#adjust();
+    try {
+      await work();
+    } finally {
+      this.#tasks -= 1;
+      this.#adjust();
+    }
+  }
+
+  /** Sends a write after the earlier ones have their responses, because it can depend on them. */
+  inTurn<T>(send: () => Promise<T>): Promise<T> {
+    const sending = this.#lastWrite.then(send);
+    this.#lastWrite = sending.catch(() => undefined);
+    return sending;
+  }
+
+  /** Waits until all collections have passed a log index that is committed. */
+  async passed(logIndex: number, patienceSeconds = PATIENCE_SECONDS): Promise<void> {
+    const cancel = this.#expect(logIndex, patienceSeconds);
+    await this.until(() => this.#reached >= logIndex);
+    cancel();
+  }
+
+  /** Waits until `isDone` returns true after a step, or at most for this time. */
+  until(isDone: () => boolean, seconds = Infinity): Promise<void> {
+    return new Promise((resolve) => {
+      const check = (): void => void (isDone() && end());
+      const cancel = seconds < Infinity ? after(seconds, end) : undefined;
+      const waits = this.#waits.add(check);
+      function end(): void {
+        cancel?.();
+        waits.delete(check);
+        resolve();
+      }
+      check();
+    });
+  }
+
+  /** Connects or disconnects. Without TLS, all tabs share six connections to a node. */
+  readonly #adjust = (): void => {
+    const feeds = [...this.#feeds];
+    if (feeds.length > 0) this.#page?.addEventListener?.("visibilitychange", this.#adjust);
+    else this.#page?.removeEventListener?.("visibilitychange", this.#adjust);
+    const isNeeded =
+      !this.#page?.hidden || this.#tasks > 0 || feeds.some((it) => it.options.whileHidden);
+    for (const feed of feeds) {
+      if (isNeeded) feed.connect(this.#advance);
+      else feed.disconnect();
+    }
+  };
+
+  /** Returns the feeds that have a place in the log. */
+  #durable(): Feed[] {
+    return [...this.#feeds].filter((feed) => feed.passed !== undefined && !feed.isInMemory);
+  }
+
+  #expect(logIndex: number, patienceSeconds: number): () => void {
+    return after(patienceSeconds, () => {
+      for (const feed of this.#feeds) {
+        if (!feed.isInMemory && (feed.passed ?? 0) < logIndex) feed.catchUp();
+      }
+    });
+  }
+
+  /** Shows the commits that all feeds have passed. */
+  readonly #advance = (): void => {
+    for (const feed of [...this.#feeds]) if (feed.isInMemory) feed.show(Infinity);
+    const feeds = this.#durable();
+    const passed = Math.min(...feeds.map((feed) => feed.passed ?? 0));
+    const earliest = Math.max(0, ...feeds.map((feed) => feed.earliest));
+    if (passed >= earliest) {
+      this.#show(feeds, passed);
+      this.#reached = passed;
+    }
+    const newest = Math.max(earliest, ...feeds.map((feed) => feed.commits.at(-1)?.logIndex ?? 0));
+    if (newest > passed && newest !== this.#expected) this.#expect(newest, PATIENCE_SECONDS);
+    this.#expected = newest > passed ? newest : 0;
+    for (const check of [...this.#waits]) check();
+  };
+
+  #show(feeds: Feed[], logIndex: number): void {
+    const due = feeds.filter((feed) => (feed.commits[0]?.logIndex ?? Infinity) <= logIndex);
+    const free: Feed[] = [];
+    for (const feed of due) {
+      const held = feed.view.hasLoaded ? feed.view.held() : undefined;
+      if (!held) {
+        free.push(feed);
+        continue;
+      }
+      // The others wait for this collection, from the first commit that they share with it.
+      const others = due.flatMap((other) => (other === feed ? [] : other.commits));
+      const indexes = new Set(others.map((commit) => commit.logIndex));
+      const shared = feed.commits.find((it) => it.logIndex <= logIndex && indexes.has(it.logIndex));
+      if (shared) {
+        const hold = { logIndex: shared.logIndex };
+        this.#holds.add(hold);
+        void held.then(() => this.#holds.delete(hold)).then(this.#advance);
+      }
+      feed.show(logIndex);
+    }
+    const last = Math.min(logIndex, ...[...this.#holds].map((hold) => hold.logIndex - 1));
+    // A write can wait for the first rows of another collection.
+    const show = (): void => free.forEach((it) => it.show(it.view.hasLoaded ? last : logIndex));
+    if (free.length > 1) inOneStep(show);
+    else show();
+  }
+}

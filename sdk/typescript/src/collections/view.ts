@@ -1,0 +1,101 @@
+// Hands commits to a collection of TanStack DB.
+
+import { createCollection, type SyncConfig } from "@tanstack/db";
+
+import { notify } from "../platform.js";
+import type { Row } from "../values.js";
+import type { Key } from "./table.js";
+
+/** The functions with which TanStack DB lets a source fill a collection. */
+export type Sync = Parameters<SyncConfig<Row, Key>["sync"]>[0];
+
+/** The changes of one table in a commit. */
+export interface Commit {
+  logIndex: number;
+  /** The new rows, and undefined for deleted ones. */
+  rows: Map<Key, Row | undefined>;
+  /** True if these are all rows of the collection. */
+  isComplete: boolean;
+}
+
+/** The rows that a collection has got from the database. */
+export class View {
+  readonly keys = new Set<Key>();
+  hasLoaded = false;
+
+  constructor(private readonly sync: Sync) {}
+
+  /**
+   * TanStack DB holds commits back while a write of their collection is in flight. Returns the end
+   * of that time, or undefined if there is no such write.
+   */
+  held(): Promise<void> | undefined {
+    this.sync.begin();
+    const shown = this.sync.commit();
+    return shown instanceof Promise ? shown.catch(() => undefined) : undefined;
+  }
+
+  /** Shows commits in one step. After a reset, only the rows that differ cause events. */
+  show(commits: Commit[]): void {
+    if (commits.length === 0) return;
+    const { begin, truncate, write, commit, markReady } = this.sync;
+    begin();
+    // This makes the first rows appear even if a write is in flight.
+    const isFirst = !this.hasLoaded;
+    if (isFirst) truncate({ markReady: false });
+    this.hasLoaded = true;
+    for (const { rows, isComplete } of commits) {
+      for (const key of isComplete ? this.keys : []) if (!rows.has(key)) rows.set(key, undefined);
+      for (const [key, value] of rows) {
+        const type = this.keys.delete(key) ? "update" : "insert";
+        if (value) this.keys.add(key);
+        const message = value
+          ? ({ type, key, value } as const)
+          : ({ type: "delete", key } as const);
+        write(message);
+      }
+    }
+    // A listener of the collection can throw.
+    notify(() => void commit());
+    if (isFirst) notify(markReady);
+  }
+
+  /**
+   * Keeps optimistic rows visible until the held commits appear, also if the database has given
+   * them other keys. TanStack DB does that only for the keys which those commits name.
+   */
+  replace(keys: Key[]): void {
+    const gone = keys.filter((key) => !this.keys.has(key)).map((key) => [key, undefined] as const);
+    if (gone.length > 0) this.show([{ logIndex: 0, rows: new Map(gone), isComplete: false }]);
+  }
+
+  /** Gives the collection the status `error`. */
+  fail(error: unknown, { removesRows }: { removesRows: boolean }): void {
+    if (removesRows) {
+      this.sync.begin();
+      this.sync.truncate({ markReady: false });
+      notify(() => void this.sync.commit());
+    }
+    notify(() => this.sync.markError(error));
+  }
+}
+
+let trigger: Sync | undefined;
+let triggers = 0;
+
+/**
+ * Runs `work` so that live queries see its commits to several collections in one step. They run
+ * after the outermost listener of any collection, so `work` runs in the listener of a private one.
+ */
+export function inOneStep(work: () => void): void {
+  if (!trigger) {
+    const sync = (given: Sync): void => (trigger = given).markReady();
+    createCollection<Row, Key>({ getKey: () => 0, startSync: true, gcTime: 0, sync: { sync } });
+  }
+  const { collection, begin, write, commit } = trigger as Sync;
+  const listener = collection.subscribeChanges(work, { includeInitialState: false });
+  begin();
+  write({ type: "update", value: { count: (triggers += 1) } });
+  notify(() => void commit());
+  listener.unsubscribe();
+}

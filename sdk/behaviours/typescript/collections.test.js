@@ -85,7 +85,7 @@ describe("collections", { concurrency: true }, () => {
     assert.deepEqual(states, [`${ROWS}: 2`, "2: 2"]);
     slow.open();
     await settled(write);
-    await until(() => states.at(-1) === "2: 3");
+    assert.deepEqual(states, [`${ROWS}: 2`, "2: 2", "2: 3"]);
     await join.cleanup();
   });
 

@@ -111,7 +111,7 @@ export async function commitMutations<R extends object>(params: {
       return work.length > 0 ? traced.sql(work, { user, headers: once() }) : [];
     });
     if (feeds.some((feed) => feed.isInMemory)) {
-      const haveArrived = () =>
+      const haveArrived = (): boolean =>
         writes.every(({ feed, mutation }) => feed.view.keys.has(mutation.key as Key));
       await group.until(haveArrived, IN_MEMORY_SECONDS);
     } else {

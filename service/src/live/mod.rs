@@ -6,8 +6,8 @@
 //! where it starts, [`read`] returns its next events, and
 //! [`logs`] keeps the change logs that it reads. [`several`] opens many with one request.
 //! [`sets`] finds changes of membership, after which [`growth`] sends the newly admitted rows.
-//! [`watch`] wakes it, with the help of [`fan_out`], and [`together`] does after a commit of another
-//! subscription.
+//! [`watch`] wakes it, with the help of [`fan_out`]. [`together`] wakes it after a commit of
+//! another subscription.
 
 mod begin;
 mod events;

@@ -16,7 +16,7 @@ from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
 from ._transport import Transport
-from ._values import File, Row, Upload, Vectors
+from ._values import File, Upload, Vectors
 from ._wake import MAX_SECONDS, AsyncWakeHandler
 from ._worker import AsyncWorker, WorkerOptions
 

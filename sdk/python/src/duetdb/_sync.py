@@ -30,7 +30,7 @@ from ._sources import read_blocking
 from ._sql import Params, Result
 from ._steps import Signal
 from ._transaction import AsyncTransaction
-from ._values import File, Row, Upload
+from ._values import File, Upload
 from ._wake import MAX_SECONDS, AsyncWakeHandler, Headers
 from ._worker import AsyncWorker, WorkerOptions
 

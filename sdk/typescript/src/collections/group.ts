@@ -17,6 +17,8 @@ export class Group {
   #expected = 0;
   /** The commits that a collection cannot show yet, and that have changed others too. */
   readonly #holds = new Set<{ logIndex: number }>();
+  /** A collection shows a formerly held commit of this log index, so no hold delays the others. */
+  #released = 0;
   readonly #waits = new Set<() => void>();
   #tasks = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
@@ -120,25 +122,33 @@ export class Group {
     const free: Feed[] = [];
     for (const feed of due) {
       const held = feed.view.hasLoaded ? feed.view.held() : undefined;
-      if (!held) {
+      if (held) {
+        this.#hold(feed, held, logIndex);
+        feed.show(logIndex);
+      } else {
         free.push(feed);
-        continue;
       }
-      // The others wait for this collection, from the first commit that they share with it.
-      const others = due.flatMap((other) => (other === feed ? [] : other.commits));
-      const indexes = new Set(others.map((commit) => commit.logIndex));
-      const shared = feed.commits.find((it) => it.logIndex <= logIndex && indexes.has(it.logIndex));
-      if (shared) {
-        const hold = { logIndex: shared.logIndex };
-        this.#holds.add(hold);
-        void held.then(() => this.#holds.delete(hold)).then(this.#advance);
-      }
-      feed.show(logIndex);
     }
-    const last = Math.min(logIndex, ...[...this.#holds].map((hold) => hold.logIndex - 1));
+    const heldFrom = Math.min(...[...this.#holds].map((hold) => hold.logIndex));
+    const last = Math.min(logIndex, Math.max(heldFrom - 1, this.#released));
     // A write can wait for the first rows of another collection.
     const show = (): void => free.forEach((it) => it.show(it.view.hasLoaded ? last : logIndex));
     if (free.length > 1) inOneStep(show);
     else show();
+  }
+
+  /** Makes the other collections wait for a feed's held commits, if they share one up to `last`. */
+  #hold(feed: Feed, held: Promise<void>, last: number): void {
+    const indexes = (of: Feed): number[] => of.commits.map((commit) => commit.logIndex);
+    const others = new Set(this.#durable().flatMap((it) => (it === feed ? [] : indexes(it))));
+    const shared = indexes(feed).filter((index) => index <= last && others.has(index));
+    if (shared[0] === undefined) return;
+    const hold = { logIndex: shared[0] };
+    this.#holds.add(hold);
+    feed.view.onRelease(held, () => {
+      if (!this.#holds.delete(hold)) return;
+      this.#released = Math.max(this.#released, shared.at(-1) ?? 0);
+      this.#advance();
+    });
   }
 }

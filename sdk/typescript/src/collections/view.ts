@@ -35,6 +35,19 @@ export class View {
     return shown instanceof Promise ? shown.catch(() => undefined) : undefined;
   }
 
+  /**
+   * Calls `listener` when the `held` commits appear. If they cause events, that is before live
+   * queries run, so that these see the listener's commits in the same step.
+   */
+  onRelease(held: Promise<void>, listener: () => void): void {
+    const { collection } = this.sync;
+    // Only TanStack DB's internal state tells these events from those of another optimistic write.
+    const check = (): void =>
+      void (collection._state?.hasPersistingTransaction?.() === false && listener());
+    const events = collection.subscribeChanges(check, { includeInitialState: false });
+    void held.then(() => (events.unsubscribe(), listener()));
+  }
+
   /** Shows commits in one step. After a reset, only the rows that differ cause events. */
   show(commits: Commit[]): void {
     if (commits.length === 0) return;

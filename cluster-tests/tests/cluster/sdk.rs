@@ -140,6 +140,23 @@ async fn the_guide_for_teams_in_a_browser() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
+async fn tanstack_collections_in_a_browser() {
+    let file = "sdk/guides/tanstack-browser.test.js";
+    run_with_cluster(node_with(&[file.into()], &[])).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the server of the latest release"]
+async fn tanstack_collections_with_older_nodes() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier("DUET_OLD_BIN"));
+    cluster.bootstrap().await;
+    let file = "sdk/behaviours/typescript/collections.test.js";
+    run_with(cluster, node_with(&[file.into()], &[])).await;
+}
+
+#[tokio::test]
 #[ignore = "needs llama.cpp and a model"]
 async fn agents_answer_with_a_real_model() {
     let tests = node_with(&["sdk/providers/real-model.test.js".into()], &[]);

@@ -5,7 +5,7 @@ import { lastAssistantMessageIsCompleteWithApprovalResponses, type UIMessage } f
 import { textOf, type Client } from "duetdb";
 import { DuetChatTransport } from "duetdb/ai";
 import { useLiveRows } from "duetdb/react";
-import { Fragment, useEffect, useMemo, useState, type ReactNode } from "react";
+import { Fragment, useEffect, useMemo, useRef, useState, type ReactNode } from "react";
 
 import { TABLES, type Message } from "../src/shared.js";
 import { hasEarlier, touchChat } from "./chats.js";
@@ -50,6 +50,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
   });
   const { messages, status, setMessages, resumeStream } = chat;
   const [problem, setProblem] = useState("");
+  const scroller = useRef<HTMLDivElement>(null);
   // This also loads the history, and resumes an unfinished answer.
   useEffect(() => {
     const onError = (error: unknown): void => setProblem((error as Error).message);
@@ -73,6 +74,8 @@ export function Conversation({ db, chatId }: Props): ReactNode {
     // `useChat` reads one answer at a time. The worker still completes the previous one.
     await chat.stop();
     run(request());
+    // In a reversed column, this is the end.
+    scroller.current?.scrollTo({ top: 0 });
   }
 
   function send(text: string, file?: File): Promise<void> {
@@ -124,7 +127,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
 
   return (
     <>
-      <div className="scroll">
+      <div className="scroll" ref={scroller}>
         <div className="conversation" role="log">
           {isEmpty && <Welcome onPick={(text) => run(send(text))} />}
           {canShowEarlier && (
@@ -172,7 +175,7 @@ function Welcome({ onPick }: { onPick: (text: string) => void }): ReactNode {
   return (
     <div className="empty">
       <h2>How can I help?</h2>
-      <p>Ask anything. The answer goes on if you reload or close the page.</p>
+      <p>An answer goes on if you reload or close the page.</p>
       {SUGGESTIONS.map((text) => (
         <button key={text} onClick={() => onPick(text)}>
           {text}

@@ -15,8 +15,11 @@ interface Props {
   isGrowing?: boolean;
 }
 
-/** A longer text is shown as it is, because parsing it would block the page. */
-const MARKDOWN_MAX_CHARACTERS = 100_000;
+/** Beyond these limits, a text is shown as it is, because parsing it would block the page. */
+const TEXT_MAX_CHARACTERS = 100_000;
+const BLOCK_MAX_MARKS = 5000;
+/** The parser's time for a block can grow with the square of the number of these marks. */
+const MARKS = /[*_[>~]|[-+.)]\s/g;
 
 const COMPONENTS: Components = {
   a: ({ href, children }) => <Link href={href}>{children}</Link>,
@@ -31,21 +34,48 @@ const COMPONENTS: Components = {
 
 export const Markdown = memo(function Markdown({ text, isGrowing }: Props): ReactNode {
   const plain = <p>{text}</p>;
-  if (!text || text.length > MARKDOWN_MAX_CHARACTERS) return plain;
+  if (!text || text.length > TEXT_MAX_CHARACTERS) return plain;
+  const blocks = blocksOf(text);
+  const cost = blocks.reduce((sum, block) => sum + (block.match(MARKS)?.length ?? 0) ** 2, 0);
+  if (cost > BLOCK_MAX_MARKS ** 2) return plain;
+  // Each token changes only the last block, so the others are not parsed again.
+  const pieces = isGrowing ? blocks.with(-1, remend(blocks.at(-1)!, { katex: false })) : [text];
   return (
     <Fallback plain={plain}>
       <div className="markdown">
-        <ReactMarkdown
-          remarkPlugins={[[remarkGfm, { singleTilde: false }]]}
-          rehypePlugins={[rehypeHighlight]}
-          components={COMPONENTS}
-        >
-          {isGrowing ? remend(text, { katex: false }) : text}
-        </ReactMarkdown>
+        {pieces.map((piece, at) => (
+          <Parsed key={at} text={piece} />
+        ))}
       </div>
     </Fallback>
   );
 });
+
+const Parsed = memo(function Parsed({ text }: { text: string }): ReactNode {
+  return (
+    <ReactMarkdown
+      remarkPlugins={[[remarkGfm, { singleTilde: false }]]}
+      rehypePlugins={[rehypeHighlight]}
+      components={COMPONENTS}
+    >
+      {text}
+    </ReactMarkdown>
+  );
+});
+
+/** Splits a text at the empty lines that are neither in code nor before an indented line. */
+function blocksOf(text: string): string[] {
+  const blocks: string[][] = [];
+  let [fence, previous] = ["", ""];
+  for (const line of text.split("\n")) {
+    if (blocks.length === 0 || (!fence && !previous && /^\S/.test(line))) blocks.push([]);
+    blocks.at(-1)!.push(line);
+    previous = line.trim();
+    if (!fence) fence = /^(`{3,}(?!`)(?=[^`]*$)|~{3,})/.exec(previous)?.[0] ?? "";
+    else if (previous.startsWith(fence) && /^[`~]+$/.test(previous)) fence = "";
+  }
+  return blocks.map((lines) => lines.join("\n"));
+}
 
 /** Other URLs stay text, because they could run a script, or open another chat of this page. */
 function Link({ href = "", children }: { href?: string; children: ReactNode }): ReactNode {

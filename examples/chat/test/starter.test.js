@@ -97,7 +97,7 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       const answer = await model.asked();
       const pieces = [
         "It is **bo",
-        "ld**.\n\n| a | b |\n|---|---|\n| 1 | 2 |\n\n```js\nconst x",
+        "ld**.\n\n| a | b |\n|---|---|\n| 1 | 2 |\n\n```js\n// x\n\nconst x",
         " = 1;\n```",
       ];
       const growing = page.locator(".answer[aria-busy=true]");
@@ -110,7 +110,7 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       await page.locator(".answer").getByRole("button", { name: "Copy", exact: true }).click();
       await becomes(clipboard(page), pieces.join(""));
       await press(page, "Copy code");
-      await becomes(clipboard(page), "const x = 1;\n");
+      await becomes(clipboard(page), "// x\n\nconst x = 1;\n");
       await press(page.locator(".question"), "Copy");
       await becomes(clipboard(page), "**Not bold**");
     });
@@ -171,6 +171,8 @@ for (const [language, worker] of Object.entries(WORKERS)) {
 
       // This overflows the stack of the renderer.
       await exchange(page, "Deeper", `${">".repeat(5000)} deep`);
+      // Parsing this would take minutes.
+      await exchange(page, "Slower", `${"*a ".repeat(16_000)}${"a* ".repeat(16_000)}end`);
     });
 
     test("reasoning is folded, and a tool call is a card", async (t) => {
@@ -249,6 +251,31 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       }
     });
 
+    test("deleting a chat ends a job that waits for an approval", async (t) => {
+      const { page, user } = await open(t);
+      const chat = new URL(page.url()).hash.slice(1);
+      await send(page, "Remind me");
+      (await model.asked()).addTodo("Secret");
+      const states = async () =>
+        (await project.root.jobs("chat.questions", chat, { user })).map((it) => it.state);
+      await becomes(states, ["waiting"]);
+      await act(page, "Remind me", "Delete");
+      await press(page.getByRole("dialog"), "Delete");
+      await settled(user, chat);
+    });
+
+    test("a failed title is tried again, and a long one is cut", async (t) => {
+      const { page, sql } = await open(t);
+      const first = model.naming("Bees");
+      await exchange(page, "Bees", "Buzz");
+      const [{ response }, second] = [await first, model.naming("Bees")];
+      response.writeHead(500).end();
+      const retry = await second;
+      assert.deepEqual(await sql("SELECT title FROM chat.chats"), [{ title: "Bees" }]);
+      retry.reply("🐝".repeat(150));
+      await lists(page, ["🐝".repeat(100)]);
+    });
+
     test("a question can be edited, and an answer regenerated", async (t) => {
       const { page, sql } = await open(t);
       await page.locator("[type=file]").setInputFiles(IMAGE);
@@ -316,6 +343,7 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       }
       await exchange(page, "Q111", "New");
       assert.equal(await page.locator("article").count(), 222);
+      assert.equal(await page.locator(".scroll").evaluate((it) => it.scrollTop), 0);
       assert.equal(await page.getByText("Show earlier").count(), 0);
     });
 

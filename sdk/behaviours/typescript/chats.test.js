@@ -364,6 +364,8 @@ test("the_body_of_a_request_reaches_the_worker (or the reason why it cannot)", a
     assert.match(texts(chat).at(-1), answer);
   }
   const send = (body) => chat.sendMessage({ text: "a" }, { body });
+  // The example's schema refuses a NUL, but the transport does not.
+  await root.sql("ALTER TABLE messages DROP CONSTRAINT question_json");
   await check(send({ odd: ["\0", 1n, NaN, String] }), /fine/);
   await check(send({ cut: "😀".slice(0, 1) }), /fine/);
   await check(send(large), /65547 bytes, more than 65536/);

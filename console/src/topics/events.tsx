@@ -6,7 +6,7 @@ import { duration, time } from "../text";
 import { Long } from "../ui/table";
 import { letterOf, type Delivery, type History, type Pending } from "./history";
 import { messageLink } from "./load";
-import { notesOf } from "./notes";
+import { isFailedTool, notesOf } from "./notes";
 import { Badge, meaning, named, tone, type State } from "./state";
 import { Bar, Steps, type Scale } from "./steps";
 
@@ -129,7 +129,10 @@ export function Events({ group, history, appended, now }: Props): VNode | null {
       {events.map(({ title, from, to, state, details, delivery }) => (
         <li>
           <div>
-            <strong>{title}</strong> {state && <Badge state={state} />}
+            <strong>{title}</strong> {state && <Badge state={state} />}{" "}
+            {delivery && notesOf({ deliveries: [delivery] }).some(isFailedTool) && (
+              <Badge state="tool failed" />
+            )}
           </div>
           <span class="number">{to !== undefined && duration(Math.max(to - from, 0))}</span>
           <time class="quiet">{time(from)}</time>

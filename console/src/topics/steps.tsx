@@ -39,11 +39,11 @@ export function Relative(props: Place & { kind: "Parent" | "Child"; group: strin
   );
 }
 
-function tokens(notes: Note[]): string {
+function tokens(notes: Note[], unit = ""): string {
   if (notes.every((note) => (note.in ?? note.out) === undefined)) return "";
   const all = (field: "in" | "out"): string => count(sum(notes.map((note) => note[field] ?? 0)));
   const about = notes.some((note) => note.estimated) ? "about " : "";
-  return `${about}${all("in")} in, ${all("out")} out`;
+  return `${about}${all("in")}${unit} in, ${all("out")} out`;
 }
 
 const toolOf = ({ tool }: Note): string => tool || "unknown tool";
@@ -75,7 +75,7 @@ function Row({ step, previous, scale }: { step: Step; previous: number; scale: S
       </div>
       <span class="number">{ms !== undefined && duration(ms)}</span>
       <span class="quiet">
-        {kind === "wait" ? <time>{time(end)}</time> : note && tokens([note])}
+        {kind === "wait" ? <time>{time(end)}</time> : note && tokens([note], " tokens")}
       </span>
       <Bar scale={scale} from={end - (ms ?? 0)} to={end} tone={tone ?? ""} />
       <div class="details quiet">

@@ -45,7 +45,7 @@ test("a lost refund shows in the list, in a search and in its timeline", async (
   await rows(page, "Messages", "Refund my order").getByRole("link").first().click();
   await page.getByRole("heading", { name: "Group agent done tool failed" }).waitFor();
   const [turn, refund] = await texts(steps(page));
-  assert.match(turn, /^MODEL mock [\d.]+ m?s 100 in, 7 out model$/);
+  assert.match(turn, /^MODEL mock [\d.]+ m?s 100 tokens in, 7 out model$/);
   assert.match(refund, /^TOOL refund ✕ failed [\d.]+ m?s GatewayTimeout tool:call_179$/);
   assert.equal(await steps(page).filter({ hasText: "failed" }).count(), 1);
   const [totals] = await texts(page.locator(".totals"));

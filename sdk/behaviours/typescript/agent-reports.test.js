@@ -13,7 +13,7 @@ import { z } from "zod";
 
 import { ADD, load, modelAt, tables, todos } from "./agents.js";
 import { called, chat, finished, lastPrompt, mock, refusal, said, scripted } from "./mocks.js";
-import { drain, gate, group, proxy, until } from "./support.js";
+import { drain, gate, group, notes, proxy, until } from "./support.js";
 
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
 const anyInput = (execute) => ({ inputSchema: z.object({}), execute });
@@ -59,6 +59,42 @@ describe("reports", { concurrency: 3, timeout: 120_000 }, () => {
       assert.deepEqual([at, minutes, nack.count_attempt ?? true], [at, 10, status !== 429]);
       nack = undefined;
     }
+  });
+
+  test("an_agent_notes_what_each_step_did", async () => {
+    class CardDeclined extends Error {
+      name = "secret";
+    }
+    const long = "é".repeat(150);
+    const tools = {
+      find: { inputSchema: z.object({ id: z.number() }), execute: () => "secret" },
+      [long]: {
+        inputSchema: z.object({}),
+        execute: () => Promise.reject(new CardDeclined("secret")),
+      },
+    };
+    const model = scripted(
+      [...called("find", { id: 1 }), ...called(long, {}, { toolCallId: "long" })],
+      called("secret"),
+      called("find", { id: "secret" }),
+    );
+    const { ns, root, ask } = await chat({ model, tools });
+    await ask("secret");
+    const found = (await notes(root, ns)).map(([name, note]) => {
+      const { ms, ...rest } = JSON.parse(note);
+      assert(Number.isInteger(ms) && ms >= 0);
+      return [name, rest];
+    });
+    const [turn, { tool }] = [{ model: "mock", in: 100, out: 7 }, found[2][1]];
+    assert.match(tool, /^é{70,}…$/);
+    assert.deepEqual(found, [
+      ["model", turn],
+      ["tool:find", { tool: "find" }],
+      ["tool:long", { tool, error: "CardDeclined" }],
+      ["model#2", { ...turn, tool: "", error: "NoSuchTool" }],
+      ["model#3", { ...turn, tool: "find", error: "InvalidInput" }],
+      ["model#4", turn],
+    ]);
   });
 
   test("a_failed_tool_is_reported", async () => {

@@ -38,6 +38,13 @@ export async function group(root, ns) {
   return (await root.sql(sql, [`${ns}.questions`])).rows[0];
 }
 
+/** Returns the name and the note of each step in the history. */
+export async function notes(root, ns) {
+  const sql = "SELECT steps FROM system.deliveries WHERE topic_id = $1 ORDER BY delivery_id";
+  const { rows } = await root.sql(sql, [`${ns}.questions`]);
+  return rows.flatMap(({ steps }) => steps).map(({ name, note }) => [name, note ?? undefined]);
+}
+
 /** Handles all messages, also those that return later. Returns the reported errors. */
 export async function finish(root, ns, handler) {
   const errors = [];

@@ -89,6 +89,53 @@ describe("collections", { concurrency: true }, () => {
     await join.cleanup();
   });
 
+  test("a_commit_is_whole_beside_writes_in_flight", async (t) => {
+    const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT, body TEXT);
+      CREATE TABLE b (id INT PRIMARY KEY, n INT, body TEXT);
+      INSERT INTO a VALUES (1, 0), (2, 0); INSERT INTO b VALUES (1, 0), (2, 0)`;
+    const { root, collect } = await setUp(t, tables);
+    const [a, b] = [collect("a"), collect("b")];
+    const join = createLiveQueryCollection((q) =>
+      q.from({ a }).innerJoin({ b }, (row) => eq(row.a.id, row.b.id)),
+    );
+    const first = (rows) => rows.flatMap(({ a, b }) => (a.id === 1 ? [a.n, b.n] : [])).join();
+    const states = await record(join, first);
+    let n = 0;
+    async function change() {
+      n += 1;
+      const both = ["a", "b"].map((name) => [`UPDATE ${name} SET n = ${n} WHERE id = 1`]);
+      await a.utils.awaitLogIndex((await root.batch(both))[0].logIndex);
+    }
+    /** Begins a write to these collections, and returns the function that ends it. */
+    function begin(...all) {
+      const slow = gate();
+      const write = createTransaction({ mutationFn: (it) => slow.then(() => commitMutations(it)) });
+      write.mutate(() => all.forEach((it) => it.update(2, (row) => void (row.body += "x"))));
+      return () => (slow.open(), settled(write));
+    }
+    for (const order of [
+      [[a], [b], change],
+      [[b], [a], change],
+      [[a], change, [b]],
+      [[a], change, [b], change],
+      [[a, b], change],
+      [[a, b], [b], change],
+    ]) {
+      const ends = [];
+      for (const it of order) await (it === change ? change() : ends.push(begin(...it)));
+      const optimistic = b.get(2).body;
+      for (const end of ends) {
+        await end();
+        assert.deepEqual(
+          [...states.splice(1), b.get(2).body],
+          [...(end === ends[0] ? [`${n},${n}`] : []), optimistic],
+        );
+        states[0] = `${n},${n}`;
+      }
+    }
+    await join.cleanup();
+  });
+
   test("a_collection_survives_a_reset", async (t) => {
     const slow = gate();
     const tables = `CREATE TABLE t (id INT PRIMARY KEY, body TEXT);

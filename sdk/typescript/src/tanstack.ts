@@ -112,7 +112,7 @@ export async function commitMutations<R extends object>(params: {
     });
     if (feeds.some((feed) => feed.isInMemory)) {
       const haveArrived = (): boolean =>
-        writes.every(({ feed, mutation }) => feed.view.keys.has(mutation.key as Key));
+        writes.every(({ feed, mutation }) => feed.view.rows.has(mutation.key as Key));
       await group.until(haveArrived, IN_MEMORY_SECONDS);
     } else {
       const hasChanged = results.some((result) => result.row_count > 0);

@@ -53,12 +53,18 @@ export class Feed {
     if (!this.view.hasLoaded) await abortable(this.#loaded, this.signal);
   }
 
+  /** Returns the log indexes of the commits that `show` would hand over. */
+  due(logIndex: number): number[] {
+    return this.#commits.map((commit) => commit.logIndex).filter((index) => index <= logIndex);
+  }
+
   /** Hands the commits up to a log index to the collection. */
-  show(logIndex: number): void {
-    const later = this.#commits.findIndex((commit) => commit.logIndex > logIndex);
-    const due = this.#commits.splice(0, later < 0 ? Infinity : later);
+  show(logIndex: number, { isUrgent = false } = {}): void {
+    if (this.signal.aborted) return;
+    const due = this.#commits.splice(0, this.due(logIndex).length);
     this.earliest = Math.max(this.earliest, due.at(-1)?.logIndex ?? 0);
-    this.view.show(due);
+    if (isUrgent) this.view.showAtOnce(due);
+    else this.view.show(due);
     if (this.view.hasLoaded) this.#onLoaded();
   }
 

@@ -11,14 +11,14 @@ const PATIENCE_SECONDS = 0.25;
 export class Group {
   readonly #feeds = new Set<Feed>();
   readonly #page = (globalThis as { document?: Partial<Document> }).document;
-  /** All feeds have handed over their commits up to this log index, or hold them in `#holds`. */
+  /** All commits up to this log index are shown, unless a write in flight delays them. */
   #reached = Infinity;
   /** The log index of the newest commit for which the other feeds are expected. */
   #expected = 0;
-  /** The commits that a collection cannot show yet, and that have changed others too. */
-  readonly #holds = new Set<{ logIndex: number }>();
-  /** A collection shows a formerly held commit of this log index, so no hold delays the others. */
-  #released = 0;
+  /** The log indexes of the commits that have changed several collections, until they are shown. */
+  readonly #shared = new Set<number>();
+  /** The feeds whose writes in flight delay such a commit. All others wait for them. */
+  #holders = new Set<Feed>();
   readonly #waits = new Set<() => void>();
   #tasks = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
@@ -118,37 +118,39 @@ export class Group {
   };
 
   #show(feeds: Feed[], logIndex: number): void {
-    const due = feeds.filter((feed) => (feed.commits[0]?.logIndex ?? Infinity) <= logIndex);
-    const free: Feed[] = [];
-    for (const feed of due) {
-      const held = feed.view.hasLoaded ? feed.view.held() : undefined;
-      if (held) {
-        this.#hold(feed, held, logIndex);
-        feed.show(logIndex);
-      } else {
-        free.push(feed);
-      }
+    const seen = new Set<number>();
+    for (const index of feeds.flatMap((feed) => feed.due(logIndex))) {
+      (seen.has(index) ? this.#shared : seen).add(index);
     }
-    const heldFrom = Math.min(...[...this.#holds].map((hold) => hold.logIndex));
-    const last = Math.min(logIndex, Math.max(heldFrom - 1, this.#released));
+    const free: Feed[] = [];
+    for (const feed of feeds.filter((it) => it.due(logIndex).length > 0)) {
+      const held = feed.view.hasLoaded ? feed.view.held() : undefined;
+      if (held && feed.due(logIndex).some((at) => this.#shared.has(at))) this.#hold(feed, held);
+      if (held) feed.show(logIndex);
+      else free.push(feed);
+    }
+    if (this.#holders.size === 0) this.#shared.clear();
     // A write can wait for the first rows of another collection.
-    const show = (): void => free.forEach((it) => it.show(it.view.hasLoaded ? last : logIndex));
-    if (free.length > 1) inOneStep(show);
+    const now = free.filter((feed) => this.#holders.size === 0 || !feed.view.hasLoaded);
+    const show = (): void => now.forEach((feed) => feed.show(logIndex));
+    if (now.length > 1) inOneStep(show);
     else show();
   }
 
-  /** Makes the other collections wait for a feed's held commits, if they share one up to `last`. */
-  #hold(feed: Feed, held: Promise<void>, last: number): void {
-    const indexes = (of: Feed): number[] => of.commits.map((commit) => commit.logIndex);
-    const others = new Set(this.#durable().flatMap((it) => (it === feed ? [] : indexes(it))));
-    const shared = indexes(feed).filter((index) => index <= last && others.has(index));
-    if (shared[0] === undefined) return;
-    const hold = { logIndex: shared[0] };
-    this.#holds.add(hold);
+  /** Makes the other collections wait until a holder shows its commits, and then follow at once. */
+  #hold(feed: Feed, held: Promise<void>): void {
+    const holders = this.#holders;
+    if (holders.has(feed)) return;
+    holders.add(feed);
     feed.view.onRelease(held, () => {
-      if (!this.#holds.delete(hold)) return;
-      this.#released = Math.max(this.#released, shared.at(-1) ?? 0);
-      this.#advance();
+      if (holders !== this.#holders) return;
+      this.#holders = new Set();
+      this.#shared.clear();
+      holders.delete(feed);
+      const late = this.#durable().filter(
+        (it) => holders.has(it) || it.due(this.#reached).length > 0,
+      );
+      inOneStep(() => late.forEach((it) => it.show(this.#reached, { isUrgent: true })));
     });
   }
 }

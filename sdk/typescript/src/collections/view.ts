@@ -9,6 +9,8 @@ import type { Key } from "./table.js";
 /** The functions with which TanStack DB lets a source fill a collection. */
 export type Sync = Parameters<SyncConfig<Row, Key>["sync"]>[0];
 
+type Message = Parameters<Sync["write"]>[0];
+
 /** The changes of one table in a commit. */
 export interface Commit {
   logIndex: number;
@@ -20,7 +22,7 @@ export interface Commit {
 
 /** The rows that a collection has got from the database. */
 export class View {
-  readonly keys = new Set<Key>();
+  readonly rows = new Map<Key, Row>();
   hasLoaded = false;
 
   constructor(private readonly sync: Sync) {}
@@ -40,12 +42,33 @@ export class View {
    * queries run, so that these see the listener's commits in the same step.
    */
   onRelease(held: Promise<void>, listener: () => void): void {
-    const { collection } = this.sync;
-    // Only TanStack DB's internal state tells these events from those of another optimistic write.
-    const check = (): void =>
-      void (collection._state?.hasPersistingTransaction?.() === false && listener());
-    const events = collection.subscribeChanges(check, { includeInitialState: false });
+    const check = (): void => void (this.#hasNoWrite() && listener());
+    const events = this.sync.collection.subscribeChanges(check, { includeInitialState: false });
     void held.then(() => (events.unsubscribe(), listener()));
+  }
+
+  /** Only TanStack DB's internal state tells whether a write is in flight. */
+  #hasNoWrite(): boolean {
+    return this.sync.collection._state?.hasPersistingTransaction?.() === false;
+  }
+
+  /** Shows the held commits and these, even if a write is in flight. */
+  showAtOnce(commits: Commit[]): void {
+    const { collection, begin, truncate, write, commit } = this.sync;
+    if (this.#hasNoWrite()) {
+      // A write of several collections may just be ending. It would release them one by one.
+      notify(() => {
+        collection._state.onTransactionStateChange();
+        collection._state.commitPendingTransactions();
+      });
+      return this.show(commits);
+    }
+    this.show(commits);
+    // Only a replacement of all rows gets past a write.
+    begin();
+    truncate({ markReady: false });
+    for (const [key, value] of this.rows) write({ type: "insert", key, value } as Message);
+    notify(() => void commit());
   }
 
   /** Shows commits in one step. After a reset, only the rows that differ cause events. */
@@ -58,14 +81,12 @@ export class View {
     if (isFirst) truncate({ markReady: false });
     this.hasLoaded = true;
     for (const { rows, isComplete } of commits) {
-      for (const key of isComplete ? this.keys : []) if (!rows.has(key)) rows.set(key, undefined);
+      for (const key of isComplete ? this.rows.keys() : [])
+        if (!rows.has(key)) rows.set(key, undefined);
       for (const [key, value] of rows) {
-        const type = this.keys.delete(key) ? "update" : "insert";
-        if (value) this.keys.add(key);
-        const message = value
-          ? ({ type, key, value } as const)
-          : ({ type: "delete", key } as const);
-        write(message);
+        const type = this.rows.delete(key) ? "update" : "insert";
+        if (value) this.rows.set(key, value);
+        write(value ? ({ type, key, value } as Message) : { type: "delete", key });
       }
     }
     // A listener of the collection can throw.
@@ -78,7 +99,7 @@ export class View {
    * them other keys. TanStack DB does that only for the keys which those commits name.
    */
   replace(keys: Key[]): void {
-    const gone = keys.filter((key) => !this.keys.has(key)).map((key) => [key, undefined] as const);
+    const gone = keys.filter((key) => !this.rows.has(key)).map((key) => [key, undefined] as const);
     if (gone.length > 0) this.show([{ logIndex: 0, rows: new Map(gone), isComplete: false }]);
   }
 

@@ -1,4 +1,5 @@
 from contextlib import closing
+from dataclasses import astuple
 from itertools import islice
 
 from helpers import proxy
@@ -47,11 +48,12 @@ def test_live_rows_show_whole_commits(root, ns):
 
 
 def test_writes_and_live_rows_have_their_log_index(root):
-    root.sql("""CREATE TABLE t (id INT);
-                CREATE TABLE typing (id INT) WITH (TTL_SECONDS = 5, durable = false)""")
-    with closing(root.live("t")) as live, closing(root.live("typing")) as in_memory:
-        before = next(live).log_index
+    root.sql("CREATE TABLE t (id INT)")
+    with closing(root.follow("t")) as changes, closing(root.live("t")) as live:
+        ready = next(changes)
         first, last = root.batch([("INSERT INTO t VALUES (1)", []), ("SELECT 1", [])])
-        assert before < first.log_index == last.log_index == next(live).log_index
+        assert ready.log_index < first.log_index == last.log_index == next(changes).log_index
         assert root.sql("DELETE FROM t WHERE id = 2").log_index > last.log_index
-        assert (root.sql("SELECT 1").log_index, next(in_memory).log_index) == (None, None)
+        assert root.sql("SELECT 1").log_index is None
+        # Programs unpack events, and serializers such as YAML's refuse a subclass of list.
+        assert (len(astuple(ready)), type(next(live))) == (5, list)

@@ -22,7 +22,7 @@ from ._errors import (
 )
 from ._job import AsyncJob
 from ._json import Json
-from ._live import Change, LiveRows
+from ._live import Change
 from ._notify import JobStatus
 from ._parts import ChatMessage, text_of
 from ._race import RaceMember, Winner
@@ -55,7 +55,6 @@ __all__ = [
     "JobStatus",
     "Json",
     "LeaseLost",
-    "LiveRows",
     "NotFound",
     "Parent",
     "PermissionDenied",

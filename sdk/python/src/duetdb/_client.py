@@ -10,13 +10,13 @@ from . import _live, _notify
 from ._api import Api, new_key
 from ._credentials import Token
 from ._job import AsyncJob
-from ._live import Change, LiveRows, Query
+from ._live import Change, Query
 from ._notify import JobStatus, Key
 from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
 from ._transport import Transport
-from ._values import File, Upload, Vectors
+from ._values import File, Row, Upload, Vectors
 from ._wake import MAX_SECONDS, AsyncWakeHandler
 from ._worker import AsyncWorker, WorkerOptions
 
@@ -182,7 +182,7 @@ class AsyncClient:
         check_values(after=after)
         return _live.follow(self._api, table, query, after)
 
-    def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[LiveRows, None]:
+    def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[list[Row], None]:
         """Yields all rows of a table, at first and after each commit. It resumes by itself."""
         check_options(query, Query)
         return _live.live(self._api, table, query)

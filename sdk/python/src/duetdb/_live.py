@@ -46,15 +46,11 @@ class Change:
     position: str | None = None
     #: True if further changes of the same commit follow.
     more: bool = False
-    #: The log index of an event with a position, unless its table is in memory.
-    log_index: int | None = field(default=None, compare=False, repr=False)
 
-
-class LiveRows(list[Row]):
-    """The rows of a table at one moment."""
-
-    #: The log index of that moment. A table in memory has none.
-    log_index: int | None = None
+    @property
+    def log_index(self) -> int | None:
+        """The log index of an event with a position. It means nothing for a table in memory."""
+        return int(self.position.partition("-")[0], 16) if self.position else None
 
 
 async def follow(
@@ -94,7 +90,7 @@ async def follow(
         failures += 1
 
 
-async def live(api: Api, table: str, query: Query) -> AsyncGenerator[LiveRows, None]:
+async def live(api: Api, table: str, query: Query) -> AsyncGenerator[list[Row], None]:
     """Yields all rows, at first and after each commit that changes them."""
     rows: dict[str, Row] = {}
     is_stale = True
@@ -109,9 +105,7 @@ async def live(api: Api, table: str, query: Query) -> AsyncGenerator[LiveRows, N
             is_stale |= change.kind != "ready"
             if is_stale and change.position and not change.more:
                 is_stale = False
-                shown = LiveRows(rows.values())
-                shown.log_index = change.log_index
-                yield shown
+                yield list(rows.values())
 
 
 def _parameters(query: Query) -> dict[str, str]:
@@ -129,8 +123,6 @@ async def _connection(api: Api, table: str, request: Request) -> AsyncGenerator[
     """Yields the events of one connection."""
     async with aclosing(await api.transport.send(request)) as response:
         columns = await api.stream_columns(table, request.bearer)
-        # A table in memory sends no change before `ready`, which marks it as such.
-        is_durable = True
         async for event in EventSource(response).aiter_sse():
             if event.event == "error":
                 error = from_body(event.json())
@@ -141,15 +133,8 @@ async def _connection(api: Api, table: str, request: Request) -> AsyncGenerator[
                 columns = await api.stream_columns(table, request.bearer)
                 yield Change("reset")
             elif event.event == "ready":
-                is_durable = event.json().get("durable", True)
-                yield Change("ready", position=event.id, log_index=_index(event.id, is_durable))
+                yield Change("ready", position=event.id)
             elif event.event in ("row", "insert", "update", "delete"):
                 data, position = loads(event.data), None if event.event == "row" else event.id
                 row, more = decode_row(data["row"], columns), data.get("more", False)
-                index = _index(position, is_durable)
-                yield Change(cast(Kind, event.event), row, data["key"], position, more, index)
-
-
-def _index(position: str | None, is_durable: bool) -> int | None:
-    """Returns the log index with which the id of an event begins."""
-    return int(position.partition("-")[0], 16) if position and is_durable else None
+                yield Change(cast(Kind, event.event), row, data["key"], position, more)

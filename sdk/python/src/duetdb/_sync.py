@@ -20,7 +20,7 @@ from ._chunks import Chunk, Unset
 from ._client import AsyncClient, ClientOptions, SqlOptions
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, Message
-from ._live import Change, LiveRows, Query
+from ._live import Change, Query
 from ._loop import background, in_thread, wait
 from ._notify import JobStatus, Key
 from ._parts import ChatMessage
@@ -30,7 +30,7 @@ from ._sources import read_blocking
 from ._sql import Params, Result
 from ._steps import Signal
 from ._transaction import AsyncTransaction
-from ._values import File, Upload
+from ._values import File, Row, Upload
 from ._wake import MAX_SECONDS, AsyncWakeHandler, Headers
 from ._worker import AsyncWorker, WorkerOptions
 
@@ -360,7 +360,7 @@ class Client:
         """Yields the rows of a table and then every change. It resumes by itself."""
         return _blocking(self._client.follow(table, after=after, **query))
 
-    def live(self, table: str, **query: Unpack[Query]) -> Generator[LiveRows, None, None]:
+    def live(self, table: str, **query: Unpack[Query]) -> Generator[list[Row], None, None]:
         """Yields all rows of a table, at first and after each commit. It resumes by itself."""
         return _blocking(self._client.live(table, **query))
 

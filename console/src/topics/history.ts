@@ -96,8 +96,8 @@ function rowsAt(table: string, places: Place[]): string {
 }
 
 /**
- * Reads the last `depth` deliveries of each message and group, and those that were redriven or have
- * a failed tool.
+ * Reads the last `depth` deliveries of each message and group, and those that were redriven or may
+ * have a failed tool.
  */
 export async function loadRecords(
   db: Client,
@@ -118,7 +118,7 @@ export async function loadRecords(
       SELECT *, row_number() OVER (
         PARTITION BY topic_id, group_id, partition_id, "offset" ORDER BY delivery_id DESC) AS depth
       FROM (${rowsAt("deliveries", places)}) AS found) AS numbered
-    WHERE depth <= ${depth} OR redriven_at IS NOT NULL OR ${MAY_HAVE_ERROR}
+    WHERE depth <= ${depth} OR redriven_at IS NOT NULL OR steps_omitted > 0 OR ${MAY_HAVE_ERROR}
     ORDER BY delivery_id`);
   return {
     ids: new Set(places.map(idOf)),

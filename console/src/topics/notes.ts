@@ -13,7 +13,7 @@ export interface Note {
   error?: string;
 }
 
-type Attempt = { steps: { note?: string | null }[] | null };
+type Attempt = { steps: { note?: string | null }[] | null; steps_omitted: number | bigint };
 
 const TYPES = new Map([
   ...["model", "tool", "error"].map((field) => [field, "string"] as const),
@@ -44,3 +44,8 @@ export function notesOf({ deliveries }: { deliveries: Attempt[] }): Note[] {
 }
 
 export const isFailedTool = (note: Note): boolean => note.tool !== undefined && !!note.error;
+
+/** Returns true if an agent has had more steps than the history lists, so a failure can be missing. */
+export function hasUnlistedSteps({ deliveries }: { deliveries: Attempt[] }): boolean {
+  return notesOf({ deliveries: deliveries.filter((of) => of.steps_omitted > 0) }).length > 0;
+}

@@ -7,7 +7,7 @@ import type { Client } from "duetdb";
 
 import { historyOf, idOf, loadRecords, remains, type History } from "./history";
 import { queuesOf, ranges, type Topic } from "./load";
-import { isFailedTool, MAY_HAVE_ERROR, notesOf } from "./notes";
+import { hasUnlistedSteps, isFailedTool, MAY_HAVE_ERROR, notesOf } from "./notes";
 import { byAge, inTurns, PAGE_MESSAGES, readOne, type Filter, type Message } from "./read";
 import { stateOf, type State } from "./state";
 
@@ -27,6 +27,7 @@ export const SEARCHED_STATES = {
   cancelled: { attempt: "outcome = 'cancelled'" },
   done: { attempt: "outcome = 'done'" },
   "tool failed": { attempt: MAY_HAVE_ERROR },
+  "steps unlisted": { attempt: "steps_omitted > 0" },
   "dead letter": { attempt: "outcome = 'dead_letter' AND redriven_at IS NULL" },
   dropped: { attempt: "outcome = 'dropped'" },
   redriven: { attempt: "redriven_at IS NOT NULL" },
@@ -88,12 +89,16 @@ async function find(
     const options = { signal, timeoutSeconds: SEARCH_SECONDS };
     const params = given.map(([, value]) => value);
     type Row = Parameters<typeof remains>[0];
-    return (await db.sql<Row>(`${sql} LIMIT ${limit}`, params, options)).rows.map(remains);
+    return (await db.sql<Row>(sql, params, options)).rows.map(remains);
   }
   const [place, { pending, attempt }] = [`topic_id, partition_id, "offset"`, conditionsOf(query)];
   // The user and the key of an unfinished message would cost a read of that message.
-  const unfinished = `SELECT DISTINCT ${place} FROM system.pending_messages
-    WHERE ${all} AND (${pending}) ORDER BY "offset" DESC`;
+  // It has no time either, and offsets give an order only within a partition.
+  const unfinished = `SELECT DISTINCT ${place} FROM (
+      SELECT ${place}, dense_rank() OVER (
+        PARTITION BY topic_id, partition_id ORDER BY "offset" DESC) AS depth
+      FROM system.pending_messages WHERE ${all} AND (${pending})) AS numbered
+    WHERE depth <= ${limit}`;
   // The total time needs all attempts at a message, also those that miss the condition.
   const [before, after] = query.isBySlowness ? [true, `bool_or(${attempt})`] : [attempt, true];
   const attempted = `SELECT * FROM (
@@ -101,7 +106,7 @@ async function find(
         max(coalesce(ended_at, now())) AS ended_at
       FROM system.deliveries WHERE ${all} AND (${before})
       GROUP BY ${place}, user_id, "key" HAVING ${after}) AS found
-    ORDER BY ${order}`;
+    ORDER BY ${order} LIMIT ${limit}`;
   // In this order, a message that ends between the queries is still found.
   const rows = [
     ...(pending ? await read(unfinished) : []),
@@ -172,6 +177,7 @@ async function* newest(reading: Reading, topic: Topic): AsyncGenerator<Candidate
 
 function isIn(state: SearchedState, history: History): boolean {
   if (state === "tool failed") return notesOf(history).some(isFailedTool);
+  if (state === "steps unlisted") return hasUnlistedSteps(history);
   if (state === "redriven") return history.deliveries.some((delivery) => delivery.redriven_at);
   return stateOf(history) === state;
 }

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 
 import type { History } from "./history";
-import { isFailedTool, notesOf } from "./notes";
+import { hasUnlistedSteps, isFailedTool, notesOf } from "./notes";
 
 const STATES = {
   queued: ["○", "", "It waits for a worker."],
@@ -15,6 +15,7 @@ const STATES = {
   cancelled: ["⊘", "", "A cancel has ended it."],
   done: ["✓", "good", "A worker has acknowledged it."],
   "tool failed": ["✕", "bad", "A tool has failed, and the agent has gone on without its result."],
+  "steps unlisted": ["?", "warn", "The history lacks the last steps, so a tool may have failed."],
   "dead letter": ["✕", "bad", "The group has given it up, and moved it to its dead-letter topic."],
   dropped: ["✕", "bad", "The group has given it up, and has no dead-letter topic."],
   redriven: ["↩", "busy", "Its dead letter was returned to the group."],
@@ -69,7 +70,8 @@ export function Badges({ history }: { history: History }): VNode {
   return (
     <>
       <Badge state={state} /> {isRedriven && state !== "redriven" && <Badge state="redriven" />}{" "}
-      {notesOf(history).some(isFailedTool) && <Badge state="tool failed" />}
+      {notesOf(history).some(isFailedTool) && <Badge state="tool failed" />}{" "}
+      {hasUnlistedSteps(history) && <Badge state="steps unlisted" />}
     </>
   );
 }

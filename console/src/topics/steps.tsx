@@ -5,7 +5,7 @@ import type { VNode } from "preact";
 import { count, duration, time } from "../text";
 import type { Delivery, History, Step } from "./history";
 import { messageLink, sum, type Place } from "./load";
-import { isFailedTool, notesOf, parseNote, type Note } from "./notes";
+import { hasUnlistedSteps, isFailedTool, notesOf, parseNote, type Note } from "./notes";
 
 /** The times of the two ends of a timeline, in ms since 1970. */
 export type Scale = [from: number, to: number];
@@ -123,6 +123,7 @@ export function Totals({ history }: { history: History }): VNode | null {
     "Model calls": calls(notes.filter((note) => note.model !== undefined)),
     "Tool calls": calls(notes.filter((note) => note.model === undefined)),
     Tokens: tokens(notes),
+    "Not counted": hasUnlistedSteps(history) && "steps that the history does not list",
     "Failed tools": failed.size > 0 && <span class="bad text">{[...failed].join(", ")}</span>,
   };
   return (

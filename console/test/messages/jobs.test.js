@@ -165,6 +165,26 @@ test("the pages of uneven partitions have each job once, newest first", async (t
   await lists(page, countdown(14, 15));
 });
 
+test("a user's pages have each job once, whatever the offsets of their topics are", async (t) => {
+  const { ns, root } = await setUp();
+  for (const [topic, from, to] of [
+    ["older", 0, 59],
+    ["newer", 60, 62],
+  ]) {
+    await root.sql(`CREATE TOPIC ${topic};
+      CREATE CONSUMER GROUP 'agent' ON ${topic} WITH (max_deliveries = 3)`);
+    const payloads = `SELECT n::text FROM generate_series(${from}, ${to}) AS s (n)`;
+    await root.sql(`PUBLISH INTO ${topic} (payload) ${payloads}`, [], { asUser: ns });
+  }
+  const page = await open(t, browser, URLS[0]);
+  await page.goto(`${URLS[0]}/console/#/users/${ns}`);
+  await lists(page, countdown(62, 25));
+  await press(page, "Next");
+  await lists(page, countdown(37, 25));
+  await press(page, "Next");
+  await lists(page, countdown(12, 13));
+});
+
 test("a job leads to its row, whatever its keys and its payload are", async (t) => {
   const { ns, root, alice } = await setUp();
   const text = `a,b\\' ?&# ${MARKUP}`;

@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 import { z } from "zod";
 
 import { called, chat, said, scripted } from "../../../sdk/behaviours/typescript/mocks.js";
-import { drain } from "../../../sdk/behaviours/typescript/support.js";
+import { drain, finish } from "../../../sdk/behaviours/typescript/support.js";
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
 import { until, URLS } from "../../../sdk/typescript/test/harness.js";
 import { go, inspect, MARKUP, open, rows } from "../browser.js";
@@ -83,4 +83,23 @@ test("other notes are plain text, and a step needs none", async (t) => {
   await go(page, "agent");
   await page.getByLabel("State").selectOption("tool failed");
   await page.getByText("No group with options has such a message").waitFor();
+});
+
+test("a job whose last steps are not listed does not look all green", async (t) => {
+  const { ns, root, send } = await chat();
+  await send("Hello");
+  const handler = async (job) => {
+    for (let n = 0; n <= 100; n += 1) {
+      const note = { tool: "refund", error: n === 100 ? "Late" : undefined };
+      await job.step("tool", () => job.note(JSON.stringify(note)));
+    }
+    // The list reads the last attempt, which this makes another one.
+    await job.sleep(0.001);
+  };
+  await finish(root, ns, handler);
+  const page = await open(t, browser, URLS[2]);
+  await page.goto(`${URLS[2]}/console/#/topics/${ns}.questions/groups/agent?state=steps+unlisted`);
+  await rows(page, "Messages", "steps unlisted").getByRole("link").first().click();
+  await page.getByRole("heading", { name: "Group agent done steps unlisted" }).waitFor();
+  assert.match(await page.locator(".totals").innerText(), /Not counted/i);
 });

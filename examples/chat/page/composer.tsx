@@ -1,7 +1,7 @@
 // The field in which the user writes a question.
 
 import { ArrowUp, Paperclip, Square } from "lucide-react";
-import { useRef, useState, type KeyboardEvent, type ReactNode } from "react";
+import { useEffect, useRef, useState, type KeyboardEvent, type ReactNode } from "react";
 
 import { IconButton, isSubmit } from "./controls.js";
 
@@ -12,16 +12,25 @@ interface Props {
   takesFiles?: boolean;
 }
 
+const FIELD_ID = "message";
+
+/** Moves the focus to the field, except on a touch screen, whose keyboard would cover the chat. */
+export function focusComposer(): void {
+  if (!matchMedia("(pointer: coarse)").matches) document.getElementById(FIELD_ID)?.focus();
+}
+
 export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNode {
   const [body, setBody] = useState("");
   const [file, setFile] = useState<File>();
   const [isSending, setSending] = useState(false);
   const [problem, setProblem] = useState("");
   const picker = useRef<HTMLInputElement>(null);
-  const field = useRef<HTMLTextAreaElement>(null);
   const canSend = !isSending && Boolean(body.trim() || file);
+  useEffect(focusComposer, []);
 
   function run(action: () => Promise<void>): void {
+    // The pressed button is about to be disabled or removed, and would lose the focus.
+    focusComposer();
     setProblem("");
     action().catch((error: Error) => setProblem(error.message));
   }
@@ -29,8 +38,6 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
   // The text stays in the field if `onSend` fails.
   async function send(): Promise<void> {
     setSending(true);
-    // The pressed button is about to be disabled, and would lose the focus.
-    field.current?.focus();
     await onSend(body.trim(), file).finally(() => setSending(false));
     setBody("");
     setFile(undefined);
@@ -46,7 +53,7 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
     <div className="composer">
       {problem && <p role="alert">{problem}</p>}
       <textarea
-        ref={field}
+        id={FIELD_ID}
         aria-label="Message"
         placeholder="Write a message"
         rows={1}
@@ -54,7 +61,6 @@ export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNod
         readOnly={isSending}
         onChange={(event) => setBody(event.target.value)}
         onKeyDown={onKeyDown}
-        autoFocus
       />
       <div className="actions">
         <input

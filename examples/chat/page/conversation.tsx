@@ -9,7 +9,7 @@ import { Fragment, useEffect, useMemo, useRef, useState, type ReactNode } from "
 
 import { TABLES, type Message } from "../src/shared.js";
 import { hasEarlier, touchChat } from "./chats.js";
-import { Composer } from "./composer.js";
+import { Composer, focusComposer } from "./composer.js";
 import { Answer, Question } from "./exchange.js";
 
 interface Props {
@@ -71,6 +71,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
   /** Lists the chat, and then starts a request of `useChat`. */
   async function ask(title: string, request: () => Promise<void>): Promise<void> {
     await touchChat(db, chatId, title);
+    focusComposer();
     // `useChat` reads one answer at a time. The worker still completes the previous one.
     await chat.stop();
     run(request());
@@ -89,6 +90,11 @@ export function Conversation({ db, chatId }: Props): ReactNode {
     return ask(text, () =>
       chat.sendMessage({ messageId: id, parts: [...files, { type: "text", text }], metadata }),
     );
+  }
+
+  function respond(id: string, approved: boolean): void {
+    focusComposer();
+    void chat.addToolApprovalResponse({ id, approved });
   }
 
   async function showEarlier(): Promise<void> {
@@ -119,7 +125,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
         isStopped={stopped === true}
         finishReason={finishReason}
         error={error ?? (isLast && !isWhole ? chat.error?.message : undefined)}
-        onRespond={(id, approved) => void chat.addToolApprovalResponse({ id, approved })}
+        onRespond={respond}
         onRegenerate={isLast && asked ? regenerate : undefined}
       />
     );

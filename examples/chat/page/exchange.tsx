@@ -28,7 +28,7 @@ interface AnswerProps {
 interface EditorProps {
   text: string;
   onSave: (text: string) => Promise<void>;
-  onClose: () => void;
+  onCancel: () => void;
 }
 
 const PREVIEW_MAX_BYTES = 10_000_000;
@@ -40,12 +40,13 @@ export function Question({ db, message, onEdit }: QuestionProps): ReactNode {
   const sent = message.parts.find((part) => part.type === "file");
   const text = textOf(message);
 
-  function close(): void {
+  function cancel(): void {
     flushSync(() => setEditing(false));
     editButton.current?.focus();
   }
 
-  if (isEditing) return <Editor text={text} onSave={onEdit} onClose={close} />;
+  const save = (draft: string): Promise<void> => onEdit(draft).then(() => setEditing(false));
+  if (isEditing) return <Editor text={text} onSave={save} onCancel={cancel} />;
   return (
     <article className="question">
       {file ? (
@@ -62,7 +63,7 @@ export function Question({ db, message, onEdit }: QuestionProps): ReactNode {
   );
 }
 
-function Editor({ text, onSave, onClose }: EditorProps): ReactNode {
+function Editor({ text, onSave, onCancel }: EditorProps): ReactNode {
   const [draft, setDraft] = useState(text);
   const [isSaving, setSaving] = useState(false);
   const [problem, setProblem] = useState("");
@@ -71,12 +72,12 @@ function Editor({ text, onSave, onClose }: EditorProps): ReactNode {
   function save(): void {
     setSaving(true);
     void onSave(draft.trim())
-      .then(onClose, (error: Error) => setProblem(error.message))
+      .catch((error: Error) => setProblem(error.message))
       .finally(() => setSaving(false));
   }
 
   function onKeyDown(event: KeyboardEvent): void {
-    if (event.key === "Escape") onClose();
+    if (event.key === "Escape") onCancel();
     if (!isSubmit(event)) return;
     event.preventDefault();
     if (canSave) save();
@@ -95,7 +96,7 @@ function Editor({ text, onSave, onClose }: EditorProps): ReactNode {
       {problem && <p role="alert">{problem}</p>}
       <div className="choices">
         <small className="gap">Saving replaces everything after this question.</small>
-        <button onClick={onClose}>Cancel</button>
+        <button onClick={onCancel}>Cancel</button>
         <button className="primary" disabled={!canSave} onClick={save}>
           Save
         </button>

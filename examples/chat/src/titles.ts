@@ -25,12 +25,24 @@ export function titles(model: LanguageModel): (job: Job<{ id: string }>) => Prom
     if (!question?.body.trim()) return;
     // The consumer group repeats a failed attempt.
     const options = { model, instructions: INSTRUCTIONS, abortSignal: job.signal, maxRetries: 0 };
-    const text = await streamText({ ...options, prompt: question.body }).text;
-    // Models like to add quotes, Markdown and further lines.
-    const title = text
-      .trim()
-      .split("\n")[0]
-      ?.replace(/^[\s"“#*]+|[\s"”*]+$/g, "");
+    let failure: Error | undefined;
+    const onError = ({ error }: { error: unknown }): void => {
+      failure = error instanceof Error ? error : new Error(JSON.stringify(error));
+    };
+    const result = streamText({ ...options, prompt: question.body, onError });
+    // After an error within the stream, `text` has what came before it.
+    await result.consumeStream();
+    if (failure) throw failure;
+    const title = titleIn(await result.text);
     if (title) job.write(NAME, [job.row.id, title]);
   };
+}
+
+/** Models like to add their reasoning, quotes, Markdown and further lines. */
+function titleIn(text: string): string {
+  const [line = ""] = text
+    .replace(/^\s*<think>.*?<\/think>/s, "")
+    .trim()
+    .split("\n");
+  return line.replace(/^[\s#*]+|[\s*]+$/g, "").replace(/^["“]([^"“”]*)["”]?$/, "$1");
 }

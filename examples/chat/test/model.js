@@ -34,6 +34,7 @@ function callOf(messages, response) {
       end("tool_calls");
     },
     end,
+    fail: (message) => response.end(`data: ${JSON.stringify({ error: { message } })}\n\n`),
     reply(text) {
       say(text);
       end();

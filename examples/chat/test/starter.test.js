@@ -30,6 +30,7 @@ const lists = (page, titles) => becomes(() => page.locator("nav a").allTextConte
 const reads = (page, texts) => becomes(() => page.locator("article p").allTextContents(), texts);
 const entry = (page, title) => page.locator(".entry", { hasText: title });
 const contents = ({ messages }) => messages.map(({ content }) => content);
+const focused = (page) => () => page.evaluate(() => document.activeElement.ariaLabel);
 const clipboard = (page) => () => page.evaluate(() => navigator.clipboard.readText());
 
 async function act(page, title, name) {
@@ -264,13 +265,26 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       await settled(user, chat);
     });
 
+    test("a title has no reasoning, and keeps its own quotes", async (t) => {
+      const { page } = await open(t);
+      const naming = model.naming("Word");
+      await exchange(page, "Word", "Everywhere");
+      const call = await naming;
+      for (const text of ["<think>", "\nIt is short.\n", "</think>"]) call.say(text);
+      call.reply('\n\n**Meaning of "ubiquitous"**');
+      await lists(page, ['Meaning of "ubiquitous"']);
+    });
+
     test("a failed title is tried again, and a long one is cut", async (t) => {
       const { page, sql } = await open(t);
       const first = model.naming("Bees");
       await exchange(page, "Bees", "Buzz");
       const [{ response }, second] = [await first, model.naming("Bees")];
       response.writeHead(500).end();
-      const retry = await second;
+      const [broken, third] = [await second, model.naming("Bees")];
+      broken.say("Half a");
+      broken.fail("overloaded");
+      const retry = await third;
       assert.deepEqual(await sql("SELECT title FROM chat.chats"), [{ title: "Bees" }]);
       retry.reply("🐝".repeat(150));
       await lists(page, ["🐝".repeat(100)]);
@@ -349,7 +363,6 @@ for (const [language, worker] of Object.entries(WORKERS)) {
 
     test("a keyboard is enough", async (t) => {
       const { page } = await open(t);
-      const focused = () => page.evaluate(() => document.activeElement.ariaLabel);
       async function keys(...names) {
         for (const name of names) await page.keyboard.press(name);
       }
@@ -361,16 +374,38 @@ for (const [language, worker] of Object.entries(WORKERS)) {
       await lists(page, ["About a"]);
       await keys("Control+Shift+O");
       await page.getByText("How can I help?").waitFor();
-      await becomes(focused, "Message");
+      await becomes(focused(page), "Message");
 
       await keys("Control+k");
-      await becomes(focused, "Search");
+      await becomes(focused(page), "Search");
       await keys("Tab", "Tab", "Enter", "x", "Escape", "Tab", "Enter", "End", "!", "Enter");
       await lists(page, ["About a!"]);
       await keys("Enter");
       await shows(page, "Yes", { busy: false });
       await keys("Control+k", "Tab", "Tab", "Tab", "Enter", "Tab", "Enter");
       await lists(page, []);
+    });
+
+    test("the focus returns to the message when the pressed button goes away", async (t) => {
+      const { page } = await open(t);
+      async function activate(name) {
+        await page.getByRole("button", { name }).press("Enter");
+        await becomes(focused(page), "Message");
+      }
+      await activate("todo: Buy milk");
+      (await model.asked()).addTodo("Buy milk");
+      await activate("Approve");
+      (await model.asked()).say("Half");
+      await shows(page, "Half", { busy: true });
+      await activate("Stop");
+      await activate("Regenerate");
+      (await model.asked()).reply("Again");
+      await shows(page, "Again", { busy: false });
+      await page.getByRole("button", { name: "Edit" }).press("Enter");
+      await enter(page, "Question", "Other");
+      (await model.asked()).reply("Edited");
+      await shows(page, "Edited", { busy: false });
+      await becomes(focused(page), "Message");
     });
 
     test("the page fits a phone, and follows the dark mode", async (t) => {
@@ -381,6 +416,7 @@ for (const [language, worker] of Object.entries(WORKERS)) {
         hasTouch: true,
         colorScheme: "dark",
       });
+      assert.equal(await focused(page)(), null, "the screen's keyboard would cover the chat");
       const wide = "wide".repeat(60);
       await send(page, "Wide");
       (await model.asked()).reply(

@@ -1,5 +1,6 @@
 """Gives each chat a title."""
 
+import re
 from collections.abc import Awaitable, Callable
 
 from pydantic_ai import Agent
@@ -36,7 +37,8 @@ def titles(model: Model) -> Callable[[AsyncJob], Awaitable[None]]:
         async with writer.run_stream(questions[0]["body"]) as result:
             text = await result.get_output()
         # Models like to add quotes, Markdown and further lines.
-        if title := text.strip().split("\n")[0].lstrip(' "“#*').rstrip(' \r"”*'):
+        line = text.strip().split("\n")[0].lstrip(" #*").rstrip(" \r*")
+        if title := re.sub(r'^["“]([^"“”]*)["”]?$', r"\1", line):
             job.write(NAME, [job.row["id"], title])
 
     return name

@@ -285,7 +285,9 @@ impl<'a> Cursor<'a> {
         let Some(found) = found.map_err(boxed)? else {
             return give_up();
         };
-        work::foresee(found.ranges.len() * ROW_STEPS).map_err(external)?;
+        if access.filter().is_none() {
+            work::foresee(found.ranges.len() * ROW_STEPS).map_err(external)?;
+        }
         work::step(found.ranges.len()).map_err(external)?;
         let mut pairs = (found.ranges.iter()).flat_map(|of| read.scan(of, Direction::Forward));
         self.add_next(&mut pairs, usize::MAX).map(drop)

@@ -317,19 +317,22 @@ async fn the_password_never_leaves_the_machine() {
 
     // A local server could redirect the client to another machine.
     let local = TcpListener::bind(newcomer.http).unwrap();
-    let redirect = std::thread::spawn(move || {
-        let (mut caller, _) = local.accept().unwrap();
-        let read = caller.read(&mut [0; 4096]).unwrap();
-        let answer = format!(
-            "HTTP/1.1 307 Temporary Redirect\r\nLocation: http://127.0.0.1:{port}/\r\n\
-             Content-Length: 0\r\nConnection: close\r\n\r\n"
-        );
-        caller.write_all(answer.as_bytes()).unwrap();
-        read
+    let answer = format!(
+        "HTTP/1.1 307 Temporary Redirect\r\nLocation: http://127.0.0.1:{port}/\r\n\
+         Content-Length: 0\r\nConnection: close\r\n\r\n"
+    );
+    // The client repeats its login.
+    std::thread::spawn(move || {
+        for caller in local.incoming() {
+            let mut caller = caller.unwrap();
+            assert!(caller.read(&mut [0; 4096]).unwrap() > 0);
+            caller.write_all(answer.as_bytes()).unwrap();
+            // Closing with unread bytes would reset the connection.
+            drop(caller.read_to_end(&mut Vec::new()));
+        }
     });
     let target = format!("HTTP 307: the server redirects to http://127.0.0.1:{port}/ ");
     newcomer.fails(SELECT, 1, &[&target]);
-    assert!(redirect.join().unwrap() > 0);
     let called = remote.accept().map(|(_, caller)| caller);
     let nobody = called.expect_err("another machine received the password");
     assert_eq!(nobody.kind(), std::io::ErrorKind::WouldBlock);

@@ -85,11 +85,19 @@ export function Conversation({ db, chatId }: Props): ReactNode {
     return ask(text || file!.name, () => chat.sendMessage({ text, files: picked.files }));
   }
 
-  function edit({ id, parts, metadata }: UIMessage, text: string): Promise<void> {
-    const files = parts.filter(({ type }) => type === "file");
-    return ask(text, () =>
-      chat.sendMessage({ messageId: id, parts: [...files, { type: "text", text }], metadata }),
-    );
+  function edit(question: UIMessage, next: UIMessage | undefined, text: string): Promise<void> {
+    const files = question.parts.filter(({ type }) => type === "file");
+    return ask(text, () => {
+      // The question may have got the id of its row since it was rendered.
+      let { id: messageId } = question;
+      setMessages((all) => {
+        const before = all[all.findIndex(({ id }) => id === next?.id) - 1];
+        if (before?.role === "user") messageId = before.id;
+        return all;
+      });
+      const parts = [...files, { type: "text" as const, text }];
+      return chat.sendMessage({ messageId, parts, metadata: question.metadata });
+    });
   }
 
   function respond(id: string, approved: boolean): void {
@@ -116,8 +124,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
     const isWhole = row?.reply_to && !row.ui_message?.unfinished;
     const asked = questions.at(-1);
     // An earlier answer has no such button, because that would delete all messages after it.
-    const regenerate = (): void =>
-      run(ask(textOf(asked!), () => chat.regenerate({ messageId: asked!.id })));
+    const regenerate = (): void => run(ask(textOf(asked!), () => chat.regenerate()));
     return (
       <Answer
         message={role === "user" ? { ...message, parts: [] } : message}
@@ -149,7 +156,7 @@ export function Conversation({ db, chatId }: Props): ReactNode {
             return (
               <Fragment key={isAnswered ? `before ${next.id}` : message.id}>
                 {isQuestion && (
-                  <Question {...{ db, message }} onEdit={(text) => edit(message, text)} />
+                  <Question {...{ db, message }} onEdit={(text) => edit(message, next, text)} />
                 )}
                 {!isAnswered && answer(at, message)}
               </Fragment>

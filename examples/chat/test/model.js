@@ -10,6 +10,11 @@ export async function listen(server) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
+async function tooLate() {
+  await once(AbortSignal.timeout(60_000), "abort");
+  throw new Error("the worker has not asked the model");
+}
+
 function callOf(messages, response) {
   response.setHeader("Content-Type", "text/event-stream");
   function event(choice) {
@@ -61,7 +66,7 @@ export async function startModel(name = "test") {
       OPENAI_TITLE_MODEL: "titles",
     },
     /** Waits for the worker's next request for an answer. */
-    asked: async () => (await answers.next()).value[0],
+    asked: async () => (await Promise.race([answers.next(), tooLate()])).value[0],
     naming: async (question) => (await once(calls, `title ${question}`))[0],
     close: () => server.close().closeAllConnections(),
   };

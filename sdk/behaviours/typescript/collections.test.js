@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import { createCollection, createLiveQueryCollection, createTransaction, eq } from "@tanstack/db";
 import { AuthenticationError, Client, ConstraintViolation, NotFound } from "duetdb";
-import { commitMutations, duetCollection } from "duetdb/tanstack";
+import { commitMutations, duetCollection, integer } from "duetdb/tanstack";
 
 import { gate, PASSWORD, proxy, tokenOf, until, URLS } from "./support.js";
 
@@ -136,6 +136,78 @@ describe("collections", { concurrency: true }, () => {
     await join.cleanup();
   });
 
+  test("a_new_row_never_appears_twice", async (t) => {
+    const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT); INSERT INTO a VALUES (1, 0);
+      CREATE TABLE b (id TEXT PRIMARY KEY DEFAULT ULID(), body TEXT)`;
+    let [isStored, answers] = [];
+    const { root, collect } = await setUp(t, tables, ({ body, response }) => {
+      if (!body.includes('"sent"')) return;
+      return async (answer) => {
+        await (isStored.open(), answers);
+        answer.pipe(response.writeHead(answer.statusCode, answer.headers));
+      };
+    });
+    const [a, b] = [collect("a"), collect("b")];
+    await a.preload();
+    const states = await record(b, bodies);
+    async function ownSql() {
+      const { logIndex } = await root.sql("INSERT INTO b (body) VALUES ('sent')");
+      await (isStored.open(), answers);
+      await b.utils.awaitLogIndex(logIndex);
+    }
+    for (const mutationFn of [commitMutations, ownSql]) {
+      [isStored, answers] = [gate(), gate()];
+      const [slow, unsent] = [gate(), mutationFn === commitMutations ? ["unsent"] : []];
+      const first = createTransaction({ mutationFn: () => slow });
+      first.mutate(() => a.update(1, (row) => void (row.n = -1)));
+      const writes = [createTransaction({ mutationFn }).mutate(() => b.insert({ body: "sent" }))];
+      writes.push(...unsent.map((body) => b.insert({ body })));
+      await isStored;
+      const both = await root.batch([
+        ["UPDATE a SET n = n + 1"],
+        ["INSERT INTO b (body) VALUES ('both')"],
+      ]);
+      await a.utils.awaitLogIndex(both[0].logIndex);
+      slow.open();
+      await settled(first);
+      const all = String(["both", "sent", ...unsent]);
+      assert.equal(bodies(b.toArray), all);
+      answers.open();
+      await Promise.all(writes.map(settled));
+      assert.equal(states.indexOf(all), states.length - 1);
+      await b.utils.awaitLogIndex((await root.sql("DELETE FROM b")).logIndex);
+    }
+  });
+
+  test("integers_of_all_sizes_join", async (t) => {
+    const slow = gate();
+    const tables = `CREATE TABLE a (id BIGINT PRIMARY KEY, ids BIGINT[]);
+      CREATE TABLE b (id INT PRIMARY KEY, a INT, body TEXT);
+      INSERT INTO a VALUES (7, '{7,9007199254740993}'), (8, NULL), (9007199254740993, NULL);
+      INSERT INTO b VALUES (1, 7, 'stored')`;
+    const { collect } = await setUp(t, tables, ({ body }) =>
+      body.includes("slow") ? slow : undefined,
+    );
+    const [a, b] = [collect("a"), collect("b")];
+    const join = createLiveQueryCollection((q) =>
+      q.from({ a }).innerJoin({ b }, (row) => eq(row.a.id, row.b.a)),
+    );
+    const states = await record(join, (rows) => bodies(rows.map((row) => row.b)));
+    const write = b.insert({ id: 2, a: 8n, body: "slow" });
+    assert.deepEqual(states, ["stored", "slow,stored"]);
+    slow.open();
+    await settled(write);
+    assert.deepEqual(a.get(7).ids, [7, 9007199254740993n]);
+    for (const id of [7, integer(8n), integer("9007199254740993")]) {
+      const found = createLiveQueryCollection((q) =>
+        q.from({ a }).where((row) => eq(row.a.id, id)),
+      );
+      assert.equal(String((await found.toArrayWhenReady()).map((row) => row.id)), String(id));
+      await found.cleanup();
+    }
+    await join.cleanup();
+  });
+
   test("a_collection_survives_a_reset", async (t) => {
     const slow = gate();
     const tables = `CREATE TABLE t (id INT PRIMARY KEY, body TEXT);
@@ -157,7 +229,7 @@ describe("collections", { concurrency: true }, () => {
     slow.open();
     await settled(write);
     assert.deepEqual(states, ["a,b", "a,c", "a,c,slow"]);
-    assert.deepEqual([rows.get(1).big, rows.get(4).big], [7n, 7n]);
+    assert.deepEqual([rows.get(1).big, rows.get(4).big], [7, 7]);
     await root.sql("DROP TABLE t");
     await until(() => rows.status === "error");
     await assert.rejects(collect("t").preload(), NotFound);
@@ -228,7 +300,7 @@ describe("collections", { concurrency: true }, () => {
     await settled(rows.delete(deleted.$key));
     const added = { "at, x": new Date(0), '$Doc"': [1, "2"], n: 1 };
     await settled(rows.insert({ ...kept, ...added, docs: undefined }));
-    assert.equal(rows.get(rows.getKeyFromItem(added)).n, 1n);
+    assert.equal(rows.get(rows.getKeyFromItem(added)).n, 1);
     const stored = await root.sql(`SELECT n, "$Doc""" AS doc, docs FROM "a ""b" ORDER BY n`);
     assert.deepEqual(stored.rows, [
       { n: 1n, doc: [1, "2"], docs: null },

@@ -11,13 +11,15 @@ import { apis, once, type Api } from "./api.js";
 import type { Client } from "./client.js";
 import { Feed, type CollectionOptions } from "./collections/feed.js";
 import { Group } from "./collections/group.js";
-import { keyOf, type Key } from "./collections/table.js";
-import { View, type Sync } from "./collections/view.js";
+import { rowWithIntegers, type CollectionRow } from "./collections/integers.js";
+import { isProvisional, keyOf, type Key } from "./collections/table.js";
+import { storedFrom, View, type Sync } from "./collections/view.js";
 import { QUERY, search } from "./follow.js";
 import { checked, FLAG } from "./options.js";
 import type { Row } from "./values.js";
 
-export type { CollectionOptions };
+export { integer, type Integer } from "./collections/integers.js";
+export type { CollectionOptions, CollectionRow };
 
 export interface DuetUtils extends UtilsRecord {
   /** Waits until the client's collections have passed the `logIndex` of a write's result. */
@@ -33,6 +35,15 @@ export type DuetCollectionConfig<R extends object> = Omit<
 /** A row in memory has no log index. Its write ends when it arrives, or after this time. */
 const IN_MEMORY_SECONDS = 0.5;
 
+/** TanStack DB passes optimistic rows through a schema, so they get the forms of stored ones. */
+const SCHEMA = {
+  "~standard": {
+    version: 1,
+    vendor: "duetdb",
+    validate: (row: Row) => ({ value: rowWithIntegers(row) }),
+  },
+};
+
 const groups = new WeakMap<Client, Group>();
 /** The source of each collection. */
 const sources = new WeakMap<object, { api: Api; group: Group; feed: Feed }>();
@@ -42,7 +53,7 @@ export function duetCollection<R extends object = Row>(
   client: Client,
   table: string,
   options: CollectionOptions = {},
-): DuetCollectionConfig<R> {
+): DuetCollectionConfig<CollectionRow<R>> {
   const api = apis.get(client);
   if (!api) throw new TypeError("the first argument must be a Client");
   if (typeof table !== "string") throw new TypeError("the name of the table must be a string");
@@ -69,8 +80,14 @@ export function duetCollection<R extends object = Row>(
       await group.passed(logIndex);
     });
   };
+  const getKey = (row: Row): Key => {
+    const key = keyOf(row, latest?.table);
+    // A program with its own SQL can send the row at any time from now on.
+    if (isProvisional(key) && !storedFrom.has(row)) storedFrom.set(row, (latest?.passed ?? 0) + 1);
+    return key;
+  };
   const config: DuetCollectionConfig<Row> = {
-    getKey: (row) => keyOf(row, latest?.table),
+    getKey,
     sync: { sync, rowUpdateMode: "full" },
     // Without indexes, a join reads whole collections.
     autoIndex: "eager",
@@ -80,7 +97,7 @@ export function duetCollection<R extends object = Row>(
     onDelete: commitMutations,
     utils: { awaitLogIndex },
   };
-  return config as unknown as DuetCollectionConfig<R>;
+  return { ...config, schema: SCHEMA } as unknown as DuetCollectionConfig<CollectionRow<R>>;
 }
 
 /**
@@ -101,6 +118,10 @@ export async function commitMutations<R extends object>(params: {
   const { api, group } = first;
   const feeds = [...new Set(writes.map(({ feed }) => feed))];
   const traced = api.traced();
+  const inserts = writes.filter(({ mutation }) => mutation.type === "insert");
+  const mayBeStoredFrom = (logIndex: number): void =>
+    inserts.forEach(({ mutation }) => storedFrom.set(mutation.modified, logIndex));
+  mayBeStoredFrom(Infinity);
   await group.connected(async () => {
     const results = await group.inTurn(async () => {
       await Promise.all(feeds.map((feed) => feed.loaded()));
@@ -108,7 +129,12 @@ export async function commitMutations<R extends object>(params: {
       // The write must not run as a user who has signed in since.
       for (const feed of feeds) feed.user?.signal.throwIfAborted();
       const work = writes.flatMap(({ feed, mutation }) => feed.table?.statements(mutation) ?? []);
-      return work.length > 0 ? traced.sql(work, { user, headers: once() }) : [];
+      if (work.length === 0) return [];
+      mayBeStoredFrom(Math.max(group.lastWritten, ...feeds.map((feed) => feed.passed ?? 0)) + 1);
+      const results = await traced.sql(work, { user, headers: once() });
+      group.lastWritten = results.at(-1)?.receipt?.index ?? group.lastWritten;
+      mayBeStoredFrom(group.lastWritten);
+      return results;
     });
     if (feeds.some((feed) => feed.isInMemory)) {
       const haveArrived = (): boolean =>
@@ -119,7 +145,7 @@ export async function commitMutations<R extends object>(params: {
       await group.passed(results.at(-1)?.receipt?.index ?? 0, hasChanged ? undefined : 0);
     }
     for (const feed of feeds.filter(({ signal }) => !signal.aborted)) {
-      const own = writes.filter((write) => write.feed === feed && write.mutation.type === "insert");
+      const own = inserts.filter((write) => write.feed === feed);
       feed.view.replace(own.map(({ mutation }) => mutation.key as Key));
     }
   });

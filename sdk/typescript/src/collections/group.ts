@@ -21,6 +21,8 @@ export class Group {
   #holders = new Set<Feed>();
   readonly #waits = new Set<() => void>();
   #tasks = 0;
+  /** The log index of the latest write that has its response. */
+  lastWritten = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
 
   add(feed: Feed): void {

@@ -4,6 +4,7 @@ import type { PendingMutation } from "@tanstack/db";
 
 import { identifier, qualified, statement, type Statement } from "../sql.js";
 import { decodeRow, encode, json, type Column, type Decoders, type Row } from "../values.js";
+import { rowWithIntegers, withIntegers } from "./integers.js";
 
 /** The key of a row in a collection. */
 export type Key = string | number;
@@ -12,6 +13,7 @@ export type Key = string | number;
 const JSON_ARRAYS = [199, 3807];
 /** The texts of the times in primary keys that have microseconds, which a `Date` drops. */
 const exactTimes = new WeakMap<object, string>();
+const PROVISIONAL = "\0new ";
 let provisionalKeys = 0;
 
 function exact(value: unknown): unknown {
@@ -20,8 +22,7 @@ function exact(value: unknown): unknown {
 
 /** Returns the same JSON for the same value, such as 1 and 1n. */
 function keyPart(value: unknown): unknown {
-  if (typeof value === "bigint" && Number.isSafeInteger(Number(value))) return Number(value);
-  return encode(exact(value))[0];
+  return encode(exact(withIntegers(value)))[0];
 }
 
 /** Returns the key that these columns give a row, or undefined if it lacks one of them. */
@@ -38,7 +39,11 @@ function keyFrom(row: Row, names: string[]): Key | undefined {
  * generate it. Until the table is known, the primary key is taken to be `id`.
  */
 export function keyOf(row: Row, table: Table | undefined): Key {
-  return keyFrom(row, table?.primaryKey ?? ["id"]) ?? `\0new ${(provisionalKeys += 1)}`;
+  return keyFrom(row, table?.primaryKey ?? ["id"]) ?? PROVISIONAL + (provisionalKeys += 1);
+}
+
+export function isProvisional(key: Key): boolean {
+  return typeof key === "string" && key.startsWith(PROVISIONAL);
 }
 
 /** The definition of a table. */
@@ -55,7 +60,7 @@ export class Table {
 
   /** Returns the row of an event with its key. Without a primary key, that is the event's. */
   read(event: { row: Row; key: string }): [Key, Row] {
-    const row = decodeRow(event.row, this.decoders);
+    const row = rowWithIntegers(decodeRow(event.row, this.decoders));
     for (const name of this.primaryKey) {
       const [value, text] = [row[name], event.row[name] as string];
       if (value instanceof Date && /\.\d{3}0*[1-9]/.test(text)) exactTimes.set(value, text);

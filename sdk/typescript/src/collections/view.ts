@@ -20,10 +20,18 @@ export interface Commit {
   isComplete: boolean;
 }
 
+/**
+ * The lowest log index at which the database can have stored an optimistic row under another key.
+ * It is infinite until the row is sent.
+ */
+export const storedFrom = new WeakMap<object, number>();
+
 /** The rows that a collection has got from the database. */
 export class View {
   readonly rows = new Map<Key, Row>();
   hasLoaded = false;
+  /** The log index of the latest commit that has added a row. */
+  #lastAdded = 0;
 
   constructor(private readonly sync: Sync) {}
 
@@ -64,11 +72,24 @@ export class View {
       return this.show(commits);
     }
     this.show(commits);
+    this.#hideCopies();
     // Only a replacement of all rows gets past a write.
     begin();
     truncate({ markReady: false });
     for (const [key, value] of this.rows) write({ type: "insert", key, value } as Message);
     notify(() => void commit());
+  }
+
+  /** Withdraws the optimistic rows that would stand beside their stored ones after a replacement. */
+  #hideCopies(): void {
+    const { collection } = this.sync;
+    for (const { state, mutations } of collection._state?.transactions?.values() ?? []) {
+      for (const it of state === "persisting" ? mutations : []) {
+        const isNew = it.collection === collection && !this.rows.has(it.key as Key);
+        const mayBeStored = (storedFrom.get(it.modified as Row) ?? Infinity) <= this.#lastAdded;
+        if (isNew && mayBeStored) it.optimistic = false;
+      }
+    }
   }
 
   /** Shows commits in one step. After a reset, only the rows that differ cause events. */
@@ -80,15 +101,17 @@ export class View {
     const isFirst = !this.hasLoaded;
     if (isFirst) truncate({ markReady: false });
     this.hasLoaded = true;
-    for (const { rows, isComplete } of commits) {
+    for (const { logIndex, rows, isComplete } of commits) {
       for (const key of isComplete ? this.rows.keys() : [])
         if (!rows.has(key)) rows.set(key, undefined);
       for (const [key, value] of rows) {
         const type = this.rows.delete(key) ? "update" : "insert";
         if (value) this.rows.set(key, value);
+        if (value && type === "insert") this.#lastAdded = logIndex;
         write(value ? ({ type, key, value } as Message) : { type: "delete", key });
       }
     }
+    if (isFirst) this.#hideCopies();
     // A listener of the collection can throw.
     notify(() => void commit());
     if (isFirst) notify(markReady);

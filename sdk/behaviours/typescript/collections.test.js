@@ -139,8 +139,9 @@ describe("collections", { concurrency: true }, () => {
   test("a_new_row_never_appears_twice", async (t) => {
     const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT); INSERT INTO a VALUES (1, 0);
       CREATE TABLE b (id TEXT PRIMARY KEY DEFAULT ULID(), body TEXT)`;
-    let [isStored, answers] = [];
+    let [isStored, answers, isSent, held] = [];
     const { root, collect } = await setUp(t, tables, ({ body, response }) => {
+      if (body.includes('"chosen"')) return (isSent.open(), held);
       if (!body.includes('"sent"')) return;
       return async (answer) => {
         await (isStored.open(), answers);
@@ -177,6 +178,73 @@ describe("collections", { concurrency: true }, () => {
       assert.equal(states.indexOf(all), states.length - 1);
       await b.utils.awaitLogIndex((await root.sql("DELETE FROM b")).logIndex);
     }
+
+    // A row with a chosen key has no copy, so it stays when another row arrives early.
+    const [slow, arrives] = [gate(), gate()];
+    const first = createTransaction({ mutationFn: () => slow });
+    first.mutate(() => a.update(1, (row) => void (row.n = -1)));
+    [isSent, held] = [gate(), arrives];
+    const chosen = b.insert({ id: "x", body: "chosen" });
+    await isSent;
+    const both = [["UPDATE a SET n = n + 1"], ["INSERT INTO b (body) VALUES ('both')"]];
+    await a.utils.awaitLogIndex((await root.batch(both))[0].logIndex);
+    slow.open();
+    await settled(first);
+    assert.equal(bodies(b.toArray), "both,chosen");
+    arrives.open();
+    await settled(chosen);
+
+    // The row of a program's own SQL stays while a later write delays the stored one.
+    const late = gate();
+    const later = createTransaction({ mutationFn: () => late });
+    later.mutate(() => b.delete("x"));
+    await settled(
+      createTransaction({ mutationFn: ownSql }).mutate(() => b.insert({ body: "sent" })),
+    );
+    assert.equal(bodies(b.toArray), "both,sent");
+    late.open();
+    await settled(later);
+    assert.equal(bodies(b.toArray), "both,chosen,sent");
+  });
+
+  test("waiting_commits_are_merged", async (t) => {
+    const COMMITS = 1050;
+    const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT); INSERT INTO a VALUES (1, 0), (2, 0);
+      CREATE TABLE b (id INT PRIMARY KEY, n INT); INSERT INTO b VALUES (1, 0), (2, 0)`;
+    let [isKnown, writes] = [undefined, 0];
+    const { ns, root, url } = await setUp(t, tables, ({ url, body }) =>
+      /\bb\b/.test(url + body) && !url.includes("/stream") ? isKnown : undefined,
+    );
+    const db = new Client(url, { namespace: ns });
+    const config = duetCollection(db, "a");
+    const { sync } = config.sync;
+    config.sync.sync = (it) => sync({ ...it, write: (row) => ((writes += 1), it.write(row)) });
+    const [a, b] = [config, duetCollection(db, "b")].map((it) => createCollection(it));
+    t.after(() => Promise.all([a.cleanup(), b.cleanup()]));
+    const join = createLiveQueryCollection((q) =>
+      q.from({ a }).innerJoin({ b }, (row) => eq(row.a.id, row.b.id)),
+    );
+    const first = (rows) => rows.flatMap(({ a, b }) => (a.id === 1 ? [a.n, b.n] : [])).join();
+    const states = await record(join, first);
+    // After a reset, b waits for the definition of its table.
+    isKnown = gate();
+    await root.sql("ALTER TABLE b ADD COLUMN body TEXT");
+    const slow = gate();
+    const write = createTransaction({ mutationFn: () => slow });
+    write.mutate(() => b.update(2, (row) => void (row.n = -1)));
+    await root.batch(["a", "b"].map((name) => [`UPDATE ${name} SET n = 1 WHERE id = 1`]));
+    await root.sql("INSERT INTO a VALUES (3, 0)");
+    let { logIndex } = await root.sql("DELETE FROM a WHERE id = 3");
+    for (let n = 1; n <= COMMITS; n += 1) {
+      ({ logIndex } = await root.sql("UPDATE a SET n = $1 WHERE id = 2", [n]));
+    }
+    isKnown.open();
+    await a.utils.awaitLogIndex(logIndex);
+    slow.open();
+    await settled(write);
+    assert.deepEqual([states, a.size, a.get(2).n], [["0,0", "1,1"], 2, COMMITS]);
+    assert(writes < COMMITS * 0.6, `${writes} writes`);
+    await join.cleanup();
   });
 
   test("integers_of_all_sizes_join", async (t) => {

@@ -78,6 +78,8 @@ export function duetCollection<R extends object = Row>(
       // The write is committed, so the failure of a collection must not roll it back.
       await latest?.loaded().catch(() => undefined);
       await group.passed(logIndex);
+      // The caller's write is about to end, and may have inserted into any collection.
+      for (const feed of group.feeds) feed.view.replaceProvisional();
     });
   };
   const getKey = (row: Row): Key => {

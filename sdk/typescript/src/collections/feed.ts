@@ -10,6 +10,9 @@ import { abortable, onAbort } from "../waiting.js";
 import { Table } from "./table.js";
 import type { Commit, View } from "./view.js";
 
+/** The number of commits that can wait for other feeds before the older ones are merged. */
+const MAX_WAITING = 1000;
+
 export interface CollectionOptions extends Query {
   /** Keeps the client's collections connected in a hidden tab. */
   whileHidden?: boolean;
@@ -66,6 +69,24 @@ export class Feed {
     if (isUrgent) this.view.showAtOnce(due);
     else this.view.show(due);
     if (this.view.hasLoaded) this.#onLoaded();
+  }
+
+  /** Limits the commits after a log index. The newer half stays, so that a slow feed can catch up. */
+  mergeAfter(logIndex: number): void {
+    if (this.#commits.length <= MAX_WAITING) return;
+    const due = this.#commits.slice(0, this.due(logIndex).length);
+    const waiting = this.#commits.length - due.length;
+    if (waiting <= MAX_WAITING) return;
+    const merged = this.#commits[due.length] as Commit;
+    for (const commit of this.#commits.splice(due.length + 1, waiting - MAX_WAITING / 2)) {
+      merged.logIndex = commit.logIndex;
+      for (const [key, row] of commit.rows) {
+        const isNeeded = row || this.view.rows.has(key) || due.some(({ rows }) => rows.has(key));
+        if (isNeeded) merged.rows.set(key, row);
+        else merged.rows.delete(key);
+      }
+    }
+    this.earliest = Math.max(this.earliest, merged.logIndex);
   }
 
   /** Follows the table, and calls `onEvents` after events. */

@@ -25,6 +25,10 @@ export class Group {
   lastWritten = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
 
+  get feeds(): ReadonlySet<Feed> {
+    return this.#feeds;
+  }
+
   add(feed: Feed): void {
     this.#feeds.add(feed);
     this.#adjust();
@@ -108,6 +112,7 @@ export class Group {
     for (const feed of [...this.#feeds]) if (feed.isInMemory) feed.show(Infinity);
     const feeds = this.#durable();
     const passed = Math.min(...feeds.map((feed) => feed.passed ?? 0));
+    for (const feed of feeds) feed.mergeAfter(passed);
     const earliest = Math.max(0, ...feeds.map((feed) => feed.earliest));
     if (passed >= earliest) {
       this.#show(feeds, passed);
@@ -121,8 +126,10 @@ export class Group {
 
   #show(feeds: Feed[], logIndex: number): void {
     const seen = new Set<number>();
+    // Merged commits and resets do not tell which commits they contain.
+    const isUnknown = feeds.some((feed) => feed.view.hasLoaded && feed.earliest > this.#reached);
     for (const index of feeds.flatMap((feed) => feed.due(logIndex))) {
-      (seen.has(index) ? this.#shared : seen).add(index);
+      (isUnknown || seen.has(index) ? this.#shared : seen).add(index);
     }
     const free: Feed[] = [];
     for (const feed of feeds.filter((it) => it.due(logIndex).length > 0)) {

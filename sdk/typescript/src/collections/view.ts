@@ -1,10 +1,10 @@
 // Hands commits to a collection of TanStack DB.
 
-import { createCollection, type SyncConfig } from "@tanstack/db";
+import { createCollection, type PendingMutation, type SyncConfig } from "@tanstack/db";
 
 import { notify } from "../platform.js";
 import type { Row } from "../values.js";
-import type { Key } from "./table.js";
+import { isProvisional, type Key } from "./table.js";
 
 /** The functions with which TanStack DB lets a source fill a collection. */
 export type Sync = Parameters<SyncConfig<Row, Key>["sync"]>[0];
@@ -80,15 +80,20 @@ export class View {
     notify(() => void commit());
   }
 
+  /** Returns the inserts in flight whose keys the database generates. */
+  #provisional(): PendingMutation<Row>[] {
+    const { collection } = this.sync;
+    return [...(collection._state?.transactions?.values() ?? [])]
+      .flatMap(({ state, mutations }) =>
+        state === "persisting" ? (mutations as PendingMutation<Row>[]) : [],
+      )
+      .filter((it) => it.collection === collection && isProvisional(it.key as Key));
+  }
+
   /** Withdraws the optimistic rows that would stand beside their stored ones after a replacement. */
   #hideCopies(): void {
-    const { collection } = this.sync;
-    for (const { state, mutations } of collection._state?.transactions?.values() ?? []) {
-      for (const it of state === "persisting" ? mutations : []) {
-        const isNew = it.collection === collection && !this.rows.has(it.key as Key);
-        const mayBeStored = (storedFrom.get(it.modified as Row) ?? Infinity) <= this.#lastAdded;
-        if (isNew && mayBeStored) it.optimistic = false;
-      }
+    for (const it of this.#provisional()) {
+      if ((storedFrom.get(it.modified) ?? Infinity) <= this.#lastAdded) it.optimistic = false;
     }
   }
 
@@ -124,6 +129,11 @@ export class View {
   replace(keys: Key[]): void {
     const gone = keys.filter((key) => !this.rows.has(key)).map((key) => [key, undefined] as const);
     if (gone.length > 0) this.show([{ logIndex: 0, rows: new Map(gone), isComplete: false }]);
+  }
+
+  /** Does the same for all rows in flight with provisional keys. */
+  replaceProvisional(): void {
+    if (this.hasLoaded) this.replace(this.#provisional().map((it) => it.key as Key));
   }
 
   /** Gives the collection the status `error`. */

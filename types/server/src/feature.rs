@@ -228,4 +228,11 @@ features! {
     TopicPolicies = 14,
     /// The `note` of a `StoreStep`.
     StepNotes = 14,
+    /// The value `all` as the system's default for `json_as_json`.
+    JsonAsJsonAll = 14,
+    /// RAISE EXCEPTION in the functions of triggers.
+    RaisingTriggers = 14,
+    /// Stored expressions with `ulid_at`, with quoted names of built-in types, or with arithmetic
+    /// on a time and NULL.
+    NewExpressions = 14,
 }

@@ -11,7 +11,8 @@ use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Scan, Snapshot, Visitor};
 use types::command::{Command, CommandKind, Fence};
 use types::limits::{
-    COLUMNS_MAX, PARAMS_MAX, RELAYED_TRANSACTION_MAX_BYTES, RESULT_MAX_BYTES, SQL_BODY_MAX_BYTES,
+    BATCH_PARAMS_MAX, COLUMNS_MAX, RELAYED_TRANSACTION_MAX_BYTES, RESULT_MAX_BYTES,
+    SQL_BODY_MAX_BYTES,
 };
 use types::schema::Role;
 use types::value::Value;
@@ -182,7 +183,7 @@ impl<'a> Appending<'a> {
         if let Some(fence) = &write.fence {
             commands.push(CommandKind::Fence(self.fence(fence).await?).into());
         }
-        for rows in (write.rows).chunks(STATEMENT_ROWS_MAX.min((PARAMS_MAX - 1) / width)) {
+        for rows in (write.rows).chunks(STATEMENT_ROWS_MAX.min((BATCH_PARAMS_MAX - 1) / width)) {
             let plan = self.insert(write, rows).await?;
             if plan.job.is_some() {
                 let message = "a background job is changing the table; try again later";

@@ -31,8 +31,12 @@ pub const SQL_SET_OPERATIONS_MAX: usize = 256;
 /// Deepest nesting of constructs that double the work at each level: of subqueries, of parentheses
 /// in FROM and COALESCE, and of joins before their conditions. Beyond: 400 `INVALID_SQL`.
 pub const SQL_DOUBLING_DEPTH_MAX: usize = 10;
-/// Maximum number of parameters bound to one statement. Beyond: 400 `INVALID_PARAMETER`.
-pub const PARAMS_MAX: usize = 10_000;
+/// Maximum number of parameters bound to one statement, as in PostgreSQL. Beyond: 400
+/// `INVALID_PARAMETER`.
+pub const PARAMS_MAX: usize = 65_535;
+/// Maximum number of parameters in a statement that Duet itself builds, as for COPY or an import.
+/// Servers of every release accept that many. Beyond: further rows go into the next statement.
+pub const BATCH_PARAMS_MAX: usize = 10_000;
 /// Largest name, and largest value, of a setting of a PostgreSQL client. Beyond: SQLSTATE 54000.
 pub const PG_SETTING_MAX_BYTES: usize = KIB;
 /// Maximum number of rows that COPY inserts at once. Further rows follow in the same transaction.

@@ -18,7 +18,7 @@ use sql::names::QualifiedName;
 use sql::statement::{CopyFormat, CopyOptions};
 use tokio::sync::Mutex;
 use types::SqlState;
-use types::limits::{PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
+use types::limits::{BATCH_PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use types::value::Value;
 
 use super::super::memory::Held;
@@ -126,7 +126,7 @@ impl Input {
             .max(self.reader.unread_bytes() + self.bytes);
         let held = self.held.resize(bytes);
         held.map_err(|error| errors::of(&error))?;
-        let rows_max = (PARAMS_MAX / self.columns.len()).clamp(1, PG_COPY_INSERT_ROWS);
+        let rows_max = (BATCH_PARAMS_MAX / self.columns.len()).clamp(1, PG_COPY_INSERT_ROWS);
         while let Some(row) = self.reader.next_row()? {
             self.bytes += row.iter().map(size).sum::<usize>();
             self.values.extend(row);

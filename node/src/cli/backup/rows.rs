@@ -18,7 +18,7 @@ use storage::keys::{catalog, rows};
 use tokio::task::{block_in_place, spawn_blocking};
 use types::cell::to_text;
 use types::file::{ChunkName, FileRecord};
-use types::limits::{DEADLINE_MAX_MS, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
+use types::limits::{BATCH_PARAMS_MAX, DEADLINE_MAX_MS, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use types::value::Value;
 use ulid::Ulid;
 
@@ -400,7 +400,7 @@ impl RowBatch {
         // long upload.
         let fits = match last.owner == row.owner {
             true => {
-                last.params.len() + row.cells.len() <= PARAMS_MAX
+                last.params.len() + row.cells.len() <= BATCH_PARAMS_MAX
                     && last.files.len() + files <= FILES_PER_REQUEST_MAX
                     && (files == 0 || self.parts.len() == 1)
             }

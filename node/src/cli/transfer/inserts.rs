@@ -8,7 +8,7 @@ use client::{Body, Client, FileReference, RequestOptions, Upload};
 use serde_json::Value as Json;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use types::limits::{DEADLINE_MAX_MS, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
+use types::limits::{BATCH_PARAMS_MAX, DEADLINE_MAX_MS, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use ulid::Ulid;
 
 use super::Table;
@@ -75,7 +75,7 @@ impl<'a> Inserts<'a> {
             }
         }
         // The owner needs a parameter, too.
-        let rows_max = ((PARAMS_MAX - 1) / row.cells.len()).clamp(1, PG_COPY_INSERT_ROWS);
+        let rows_max = ((BATCH_PARAMS_MAX - 1) / row.cells.len()).clamp(1, PG_COPY_INSERT_ROWS);
         let is_alike = |first: &NewRow| first.columns == row.columns && first.owner == row.owner;
         let fits = self.waiting.first().is_none_or(is_alike)
             && self.waiting.len() < rows_max

@@ -47,7 +47,11 @@ impl Level {
 }
 
 /// Refuses a text whose syntax tree could be too deep for a thread's stack.
-pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
+pub(super) fn checked(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
+    check(&tokens).map(|()| tokens)
+}
+
+fn check(tokens: &[TokenWithSpan]) -> Result<()> {
     let mut levels = vec![Level::default()];
     let (mut set_operations, mut queries) = (0, 0);
     let mut repeated = 0;

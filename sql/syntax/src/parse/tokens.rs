@@ -64,7 +64,7 @@ impl<'a> Tokens<'a> {
         let tokens = lexical::join_names(short_forms::written_out(tokens));
         let tokens = enclosed_rows(plain_rows(qualified_operators::plain(tokens)));
         let tokens = group_by::corrected(search_cycle::moved(tokens));
-        depth::check(&tokens)?;
+        let tokens = depth::checked(tokens)?;
         dialect.allow(tokens.len());
         let end = tokens
             .last()

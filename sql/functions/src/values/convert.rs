@@ -103,8 +103,7 @@ pub fn sorts_like_keys(data_type: DataType) -> bool {
         | DataType::Bytes
         | DataType::Enum
         | DataType::Opaque(_) => true,
-        // Arrow distinguishes -0 from 0, some NaNs from others, 1.50 from 1.5, and one month from
-        // 30 days. Keys do not.
+        // Arrow distinguishes -0 from 0, 1.50 from 1.5, and one month from 30 days. Keys do not.
         DataType::Float | DataType::Double | DataType::Numeric(_) | DataType::Interval => false,
         // No key contains these types.
         DataType::Json | DataType::File | DataType::Array(_) => false,
@@ -421,8 +420,13 @@ impl ColumnBuilder {
             (ColumnBuilder::SmallInt(builder), Value::SmallInt(v)) => builder.append_value(*v),
             (ColumnBuilder::Int(builder), Value::Int(v)) => builder.append_value(*v),
             (ColumnBuilder::BigInt(builder), Value::BigInt(v)) => builder.append_value(*v),
-            (ColumnBuilder::Float(builder), Value::Float(v)) => builder.append_value(*v),
-            (ColumnBuilder::Double(builder), Value::Double(v)) => builder.append_value(*v),
+            // Arrow compares NaNs by their bits, and a client can send any of them in binary.
+            (ColumnBuilder::Float(builder), Value::Float(v)) => {
+                builder.append_value(if v.is_nan() { f32::NAN } else { *v });
+            }
+            (ColumnBuilder::Double(builder), Value::Double(v)) => {
+                builder.append_value(if v.is_nan() { f64::NAN } else { *v });
+            }
             (ColumnBuilder::Decimal(builder, of), Value::Decimal { unscaled, scale })
                 if of == scale =>
             {

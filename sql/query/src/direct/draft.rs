@@ -25,7 +25,7 @@ use crate::corrections::rewrite::slots::{Origin, Slot};
 use crate::guards::checkpoints;
 use crate::plan_visitors::{is_lateral, subquery_of};
 use crate::tables::first_rows::deciding_order;
-use crate::tables::keys::TableKeys;
+use crate::tables::keys::{TableKeys, compares_like_keys};
 use crate::tables::provider::StoredTable;
 
 /// The aggregates that need nothing from DataFusion's optimizer.
@@ -401,7 +401,7 @@ impl<'a> Drafter<'a> {
             let term = deciding_order(&Expr::AggregateFunction(call.clone()))?.pop()?;
             let id = id_of(&term.expr)?;
             let of = lists::data_type(&self.columns.fields[id]);
-            convert::sorts_like_keys(of).then(|| (id, options(&term)))
+            compares_like_keys(of).then(|| (id, options(&term)))
         };
         match calls.iter().map(first).collect::<Option<Vec<_>>>() {
             Some(order) if order.len() == 1 => draft.order = order,

@@ -3,6 +3,7 @@
 //! The bounds allow every row that passes the filters, but may allow others. The filters are
 //! therefore evaluated again for the rows that were read.
 
+use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like};
 use datafusion::logical_expr::utils::split_binary;
@@ -13,7 +14,7 @@ use types::numeric::Numeric;
 use types::opaque::OpaqueType;
 use types::value::{DataType, Value};
 
-use super::keys::{KeyPart, key_of_result};
+use super::keys::{KeyPart, compares_like_keys, key_of_result};
 
 /// The values that a filter allows for a part of a key.
 #[derive(Clone, Debug, PartialEq)]
@@ -162,6 +163,9 @@ fn comparison(
     op: Operator,
     literal: &ScalarValue,
 ) -> Option<Bound> {
+    if let Some((real, op, literal)) = of_reals(parts, value, op, literal) {
+        return comparison(parts, real, op, &literal);
+    }
     let part = position(parts, value)?;
     let value = key_value(&parts[part], literal)?;
     let allows = match op {
@@ -185,6 +189,31 @@ fn comparison(
         _ => return None,
     };
     Some(Bound { part, allows })
+}
+
+/// Converts the comparison of a REAL with a DOUBLE, as in `score > 0.1`, to one with the nearest
+/// REAL. That one is true for the same values, and possibly for this REAL.
+fn of_reals<'e>(
+    parts: &[KeyPart],
+    value: &'e Expr,
+    op: Operator,
+    literal: &ScalarValue,
+) -> Option<(&'e Expr, Operator, ScalarValue)> {
+    let Expr::Cast(cast) = value else {
+        return None;
+    };
+    let is_real = parts[position(parts, &cast.expr)?].data_type == DataType::Float;
+    if !is_real || *cast.field.data_type() != ArrowType::Float64 {
+        return None;
+    }
+    let nearest = literal.cast_to(&ArrowType::Float32).ok()?;
+    let is_exact = nearest.cast_to(&ArrowType::Float64).ok()? == *literal;
+    let op = match op {
+        Operator::Gt if !is_exact => Operator::GtEq,
+        Operator::Lt if !is_exact => Operator::LtEq,
+        op => op,
+    };
+    Some((&cast.expr, op, nearest))
 }
 
 fn one_of(parts: &[KeyPart], value: &Expr, list: &[Expr]) -> Option<Bound> {
@@ -216,7 +245,7 @@ fn key_value(part: &KeyPart, literal: &ScalarValue) -> Option<Value> {
         }
         _ => {}
     }
-    if !convert::sorts_like_keys(data_type) || literal.is_null() {
+    if !compares_like_keys(data_type) || literal.is_null() {
         return None;
     }
     let (given, expected) = (literal.data_type(), convert::arrow_type(data_type));

@@ -5,7 +5,6 @@ use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Sort as Term;
 use sql_catalog::failure::Result;
-use sql_functions::values::convert;
 use storage::{Direction, KeyRange};
 use types::schema::{KeyOrder, Table};
 use types::value::{DataType, Value};
@@ -13,7 +12,7 @@ use types::value::{DataType, Value};
 use super::access_paths::{AccessPath, Choices, all_keys};
 use super::bounds::bounds;
 use super::implied;
-use super::keys::{IndexKeys, KeyPart, TableKeys, compared, has_sort_key};
+use super::keys::{IndexKeys, KeyPart, TableKeys, compared, compares_like_keys, has_sort_key};
 use super::lookups::{Lookup, with_value};
 use super::ranges::with_policies;
 use super::reader::{BATCH_ROWS_MAX, Span};
@@ -77,7 +76,7 @@ impl Order {
 }
 
 fn is_sortable(data_type: DataType) -> bool {
-    has_sort_key(data_type) || convert::sorts_like_keys(data_type)
+    has_sort_key(data_type) || compares_like_keys(data_type)
 }
 
 /// The access paths to the first rows that pass some filters.

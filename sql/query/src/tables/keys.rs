@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Column as ColumnRef, ScalarValue};
 use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Expr, Operator, lit};
 use quick_cache::sync::Cache;
 use sql_functions::time_zone;
 use sql_functions::values::convert;
@@ -252,6 +252,12 @@ pub fn has_sort_key(data_type: DataType) -> bool {
     matches!(data_type, DataType::Numeric(_) | DataType::Interval)
 }
 
+/// Returns true if comparisons and ORDER BY give values of this type the order of their keys. Both
+/// take -0 for 0, as keys do.
+pub fn compares_like_keys(data_type: DataType) -> bool {
+    convert::sorts_like_keys(data_type) || matches!(data_type, DataType::Float | DataType::Double)
+}
+
 fn of_column(column: &Column, order: KeyOrder) -> Result<KeyPart> {
     let expr = Expr::Column(ColumnRef::new_unqualified(&column.name));
     Ok(KeyPart {
@@ -285,6 +291,7 @@ pub fn of_text(
 /// Normalizes an expression over the columns of a table, so that it can be compared with other
 /// expressions. Removes the names of the table and of results. Also simplifies two forms that
 /// `pg_dump` writes for texts: `lower(name::text)` becomes `lower(name)`, and `= ANY` becomes IN.
+/// Removes the `+ 0` that ORDER BY adds to a float.
 pub fn bare(expr: Expr, table: &Table) -> datafusion::common::Result<Expr> {
     expr.transform_up(|expr| {
         Ok(match expr {
@@ -293,6 +300,9 @@ pub fn bare(expr: Expr, table: &Table) -> datafusion::common::Result<Expr> {
             }
             Expr::Alias(alias) => Transformed::yes(*alias.expr),
             Expr::Literal(value, Some(_)) => Transformed::yes(Expr::Literal(value, None)),
+            Expr::BinaryExpr(sum) if sum.op == Operator::Plus && is_float_zero(&sum.right) => {
+                Transformed::yes(*sum.left)
+            }
             Expr::Cast(cast)
                 if *cast.field.data_type() == ArrowType::Utf8
                     && convert::data_type(&cast.field) == DataType::Text
@@ -304,6 +314,13 @@ pub fn bare(expr: Expr, table: &Table) -> datafusion::common::Result<Expr> {
         })
     })
     .data()
+}
+
+fn is_float_zero(expr: &Expr) -> bool {
+    matches!(
+        expr.as_literal(),
+        Some(ScalarValue::Float32(Some(0.0)) | ScalarValue::Float64(Some(0.0)))
+    )
 }
 
 /// Returns true for a TEXT or VARCHAR column of the table.

@@ -34,7 +34,6 @@ impl<'e> Formula<'e> {
         let mut steps = Vec::new();
         while steps.len() <= STEPS_MAX {
             let (name, left, right) = match expr {
-                Expr::BinaryExpr(sum) if sum.op == Operator::Plus => ("+", &*sum.left, &*sum.right),
                 Expr::ScalarFunction(call) if call.args.len() == 2 => {
                     (call.name(), &call.args[0], &call.args[1])
                 }

@@ -156,7 +156,11 @@ impl<'a> Cursor<'a> {
             return consume(frame, rows).map(|_| false);
         };
         let (places, mut found) = (Places::new(read, access, order).map_err(boxed)?, 0);
+        cursor.shorten(self.left + 1);
         while found < limit && !cursor.has_ended() {
+            if cursor.is_too_long() {
+                return give_up();
+            }
             let rows = cursor.next_rows(read, &places, found, limit.min(self.left + found + 1));
             for row in rows.map_err(boxed)? {
                 let (key, stored) = row.into_pair(read, access.table()).map_err(storage_error)?;

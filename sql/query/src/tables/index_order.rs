@@ -5,6 +5,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Sort as Term;
 use sql_catalog::failure::Result;
+use sql_catalog::work;
 use storage::{Direction, KeyRange};
 use types::schema::{KeyOrder, Table};
 use types::value::{DataType, Value};
@@ -36,11 +37,7 @@ impl Order {
 
     /// Returns false if no key has this order, whatever the filters are.
     pub fn may_have_key(&self, keys: &TableKeys) -> bool {
-        let Order::By(terms) = self else { return true };
-        terms.first().is_none_or(|first| {
-            let mut parts = all_keys(keys).flat_map(|(_, parts)| parts);
-            parts.any(|part| part.expr == first.expr && is_sortable(part.data_type))
-        })
+        self.terms().first().is_none_or(|term| is_part(keys, term))
     }
 
     /// Returns the direction in which a key has this order, if its first `count` parts are fixed.
@@ -54,12 +51,16 @@ impl Order {
         sorted.nulls_first.is_none().then(|| sorted.direction())
     }
 
-    /// Returns the position and the order of the column of each term. Returns `None` unless all
-    /// terms are columns.
-    pub fn columns(&self, table: &Table) -> Option<Vec<(usize, KeyOrder)>> {
-        let Order::By(terms) = self else {
-            return Some(Vec::new());
-        };
+    fn terms(&self) -> &[Term] {
+        match self {
+            Order::By(terms) => terms,
+            Order::Keys { .. } => &[],
+        }
+    }
+
+    /// Returns the position and the order of the column of each term, up to the first term that is
+    /// no column.
+    pub fn columns(&self, table: &Table) -> Vec<(usize, KeyOrder)> {
         let column = |term: &Term| {
             let name = &term.expr.column_refs().into_iter().next()?.name;
             let at = table.columns.iter().position(|of| of.name == *name)?;
@@ -71,8 +72,14 @@ impl Order {
             };
             (plain == term.expr && is_sortable(data_type)).then_some((at, order))
         };
-        terms.iter().map(column).collect()
+        self.terms().iter().map_while(column).collect()
     }
+}
+
+/// Returns true if a key has a part that sorts by the value of a term.
+fn is_part(keys: &TableKeys, term: &Term) -> bool {
+    let mut parts = all_keys(keys).flat_map(|(_, parts)| parts);
+    parts.any(|part| part.expr == term.expr && is_sortable(part.data_type))
 }
 
 fn is_sortable(data_type: DataType) -> bool {
@@ -86,6 +93,9 @@ pub struct Ordered<'a> {
     pub paths: Vec<(AccessPath<'a>, Vec<Span>)>,
     /// The access paths that lack the order, but may find fewer rows.
     pub alternatives: Vec<AccessPath<'a>>,
+    /// Set if the access paths have only the order of so many leading terms, which are columns. The
+    /// rows that tie in these terms are in any order.
+    pub leading: Option<usize>,
 }
 
 impl<'a> Ordered<'a> {
@@ -123,23 +133,19 @@ impl<'a> Ordered<'a> {
         filters: &[Expr],
         order: &Order,
     ) -> Result<Option<Ordered<'a>>> {
-        let choices = Choices::new(access, keys, filters)?;
-        let sorting = Sorting { keys, order };
-        let mut paths = Vec::new();
-        for path in choices.paths(&|lookup, filters| sorting.of(lookup, filters).is_some()) {
-            let (mut runs, mut has_strays) = (Vec::new(), false);
-            if order.is_any() {
-                runs.push(Span::rows(path.ranges()));
-            } else {
-                for (at, lookup) in path.0.iter().enumerate() {
-                    let sorted = sorting.of(lookup, &choices.filters_of(&path, at));
-                    has_strays |= sorted.is_some_and(|sorted| sorted.has_strays);
-                    runs.extend(sorted.into_iter().flat_map(|sorted| sorted.runs(lookup)));
-                }
-            }
-            if runs.len() <= 1 || (!has_strays && order.columns(access.table()).is_some()) {
-                paths.push((path, runs));
-            }
+        let (choices, table) = (Choices::new(access, keys, filters)?, access.table());
+        let (mut paths, mut leading) =
+            (Sorting { keys, order }.paths(&choices, table, false), None);
+        let (terms, columns) = (order.terms(), order.columns(table).len());
+        let usable = terms[..columns].iter().take_while(|of| is_part(keys, of));
+        let mut counts = (1..terms.len()).take(usable.count()).rev();
+        while paths.is_empty()
+            && let Some(count) = counts.next()
+        {
+            work::step(count)?;
+            let order = &Order::By(terms[..count].to_vec());
+            paths = Sorting { keys, order }.paths(&choices, table, true);
+            leading = Some(count);
         }
         let mut alternatives = choices.helpful();
         alternatives
@@ -151,6 +157,7 @@ impl<'a> Ordered<'a> {
         Ok((!paths.is_empty() && !are_few).then_some(Ordered {
             paths,
             alternatives,
+            leading,
         }))
     }
 
@@ -164,7 +171,8 @@ impl<'a> Ordered<'a> {
 
     /// Returns a span with all rows in their order, if nothing else needs to be tried.
     pub fn only_span(&self, filters: &[Expr], limit: usize) -> Option<Span> {
-        let ([(path, runs)], []) = (&self.paths[..], &self.alternatives[..]) else {
+        let ([(path, runs)], [], None) = (&self.paths[..], &self.alternatives[..], self.leading)
+        else {
             return None;
         };
         let ([lookup], [run]) = (&path.0[..], &runs[..]) else {
@@ -202,9 +210,43 @@ struct Sorted {
     /// True if rows with NULL are out of order. The filters reject them, but they would hold back
     /// their run in a merge.
     has_strays: bool,
+    /// True if all rows tie, because each term has only one value.
+    is_tied: bool,
 }
 
 impl Sorting<'_> {
+    /// Returns the access paths that have the order, with their runs. With `is_leading`, the order
+    /// has only the first terms of the wanted one, so it is of no use if all rows tie in it.
+    fn paths<'a>(
+        &self,
+        choices: &Choices<'a, '_>,
+        table: &Table,
+        is_leading: bool,
+    ) -> Vec<(AccessPath<'a>, Vec<Span>)> {
+        let is_usable = |lookup: &Lookup<'_>, filters: &[&Expr]| {
+            let sorted = self.of(lookup, filters);
+            sorted.is_some_and(|sorted| !(is_leading && sorted.is_tied))
+        };
+        let has_places = || self.order.columns(table).len() == self.order.terms().len();
+        let mut paths = Vec::new();
+        for path in choices.paths(&is_usable) {
+            let (mut runs, mut has_strays) = (Vec::new(), false);
+            if self.order.is_any() {
+                runs.push(Span::rows(path.ranges()));
+            } else {
+                for (at, lookup) in path.0.iter().enumerate() {
+                    let sorted = self.of(lookup, &choices.filters_of(&path, at));
+                    has_strays |= sorted.is_some_and(|sorted| sorted.has_strays);
+                    runs.extend(sorted.into_iter().flat_map(|sorted| sorted.runs(lookup)));
+                }
+            }
+            if runs.len() <= 1 || (!has_strays && has_places()) {
+                paths.push((path, runs));
+            }
+        }
+        paths
+    }
+
     fn of(&self, lookup: &Lookup<'_>, filters: &[&Expr]) -> Option<Sorted> {
         if lookup.entry_filter.is_some() {
             return None;
@@ -269,6 +311,7 @@ impl Sorting<'_> {
             is_reverse: is_reverse.unwrap_or(false),
             nulls_first,
             has_strays,
+            is_tied: is_reverse.is_none() && fixed == lookup.single,
         })
     }
 
@@ -284,6 +327,7 @@ impl Sorting<'_> {
             is_by_prefix: fixed > lookup.single,
             is_reverse: ascends == descending,
             has_strays: false,
+            is_tied: false,
             nulls_first: None,
         })
     }

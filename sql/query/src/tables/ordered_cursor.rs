@@ -1,7 +1,8 @@
 //! Returns the first rows of a table in batches, until a query has enough of them.
 //!
 //! The batches so far always contain every row that passes the filters and is before one of their
-//! matching rows. A query that has found its number of rows in them needs no others.
+//! matching rows. A query that has found its number of rows in them needs no others. If a key has
+//! only the first terms of the order, the rows that tie in these terms are in the same batch.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashSet, VecDeque};
@@ -39,7 +40,7 @@ pub struct Places {
 impl Places {
     pub fn new(read: &dyn Snapshot, access: &RowAccess, order: &Order) -> Result<Places> {
         // An access path has only one run if the terms are not columns, so its rows need no places.
-        let columns = order.columns(access.table()).unwrap_or_default();
+        let columns = order.columns(access.table());
         let needed = columns.iter().map(|(at, _)| *at).collect();
         Ok(Places {
             reader: access.clone().reader(read)?.only(needed)?,
@@ -48,8 +49,14 @@ impl Places {
         })
     }
 
-    /// Returns the row of a stored pair if it is visible.
-    fn row(&self, read: &dyn Snapshot, pair: Pair) -> Result<Option<Placed>> {
+    /// Returns the row of a stored pair if it is visible. Its place depends only on the `leading`
+    /// terms, if their number is given.
+    fn row(
+        &self,
+        read: &dyn Snapshot,
+        pair: Pair,
+        leading: Option<usize>,
+    ) -> Result<Option<Placed>> {
         let (key, stored) = self.reader.access.row_at(read, pair)?;
         work::step_over(stored.len())?;
         let Some(row) = self.reader.visible(&key, &stored)? else {
@@ -63,7 +70,7 @@ impl Places {
             );
         } else if !self.columns.is_empty() {
             let values = self.reader.values(&row)?.1;
-            for (at, order) in &self.columns {
+            for (at, order) in self.columns.iter().take(leading.unwrap_or(usize::MAX)) {
                 encoding::put_ordered(&mut place, &values[*at], *order);
             }
         }
@@ -115,6 +122,8 @@ impl OrderedCursor {
             waiting: (0..runs.len()).collect(),
             runs: runs.into_iter().map(Walk::new).map(Run::new).collect(),
             heads: BinaryHeap::new(),
+            leading: ordered.leading,
+            ties: Vec::new(),
         });
         let alternatives = ordered
             .alternatives
@@ -131,6 +140,11 @@ impl OrderedCursor {
             done: 0,
             has_ended: false,
         })
+    }
+
+    /// Gives up the order after this number of rows at the latest.
+    pub fn shorten(&mut self, most: usize) {
+        self.most = self.most.min(most);
     }
 
     /// Returns true if the batches so far contain all rows that pass the filters.
@@ -167,7 +181,8 @@ impl OrderedCursor {
             // Expect as many matches as so far, and add a reserve.
             (done, found) => (missing.saturating_mul(done) / found + done / 8 + 1).min(done),
         };
-        let (goal, mut rows) = (self.done + count.min(FIRST_ROWS_MAX), Vec::new());
+        let (start, mut rows) = (self.done, Vec::new());
+        let goal = start + count.min(FIRST_ROWS_MAX);
         let is_alone = self.merges.len() == 1 && self.alternatives.is_empty();
         while self.done < goal && !self.has_ended {
             let turn = if is_alone {
@@ -176,6 +191,12 @@ impl OrderedCursor {
                 race::turn(self.done)
             };
             let turn = turn.min(goal - self.done);
+            self.has_ended = self.take_turn(read, places, turn, &mut rows)?;
+            self.done += turn;
+        }
+        // The last rows wait for the others that tie with them.
+        while rows.len() < goal - start && !self.has_ended && !self.is_too_long() {
+            let turn = ((self.done - goal) / 4).max(2);
             self.has_ended = self.take_turn(read, places, turn, &mut rows)?;
             self.done += turn;
         }
@@ -199,16 +220,15 @@ impl OrderedCursor {
                 if !winner.is_search && !table.is_relayed() {
                     rows.push(FoundRow { key, stored: None });
                 } else if let Some(stored) = read.get(&key)? {
-                    rows.extend(places.row(read, (key, stored))?.map(|(_, row)| row));
+                    rows.extend(places.row(read, (key, stored), None)?.map(|(_, row)| row));
                 }
             }
             return Ok(true);
         }
         for merge in &mut self.merges {
             for left in (1..=count).rev() {
-                match merge.next_row(read, places, left)? {
-                    Some(row) => rows.push(row),
-                    None => return Ok(true),
+                if !merge.advance(read, places, left, rows)? {
+                    return Ok(true);
                 }
             }
         }
@@ -223,29 +243,55 @@ struct Merge {
     heads: BinaryHeap<Reverse<(Vec<u8>, usize)>>,
     /// The positions of the runs whose next row is unknown.
     waiting: Vec<usize>,
+    /// See [`Ordered::leading`].
+    leading: Option<usize>,
+    /// The last rows, if the next one may tie with them in the leading terms.
+    ties: Vec<Placed>,
 }
 
 impl Merge {
+    /// Reads the next row, and adds those to `rows` that no unread row can precede. Returns false
+    /// if there is no next row.
+    fn advance(
+        &mut self,
+        read: &dyn Snapshot,
+        places: &Places,
+        left: usize,
+        rows: &mut Vec<FoundRow>,
+    ) -> Result<bool> {
+        let next = self.next_row(read, places, left)?;
+        let has_row = next.is_some();
+        let is_tie = (next.as_ref().zip(self.ties.last())).is_some_and(|(a, b)| a.0 == b.0);
+        if !is_tie {
+            rows.extend(self.ties.drain(..).map(|(_, row)| row));
+        }
+        match self.leading {
+            Some(_) => self.ties.extend(next),
+            None => rows.extend(next.map(|(_, row)| row)),
+        }
+        Ok(has_row)
+    }
+
     /// `left` is the number of rows that the caller is about to take.
     fn next_row(
         &mut self,
         read: &dyn Snapshot,
         places: &Places,
         left: usize,
-    ) -> Result<Option<FoundRow>> {
+    ) -> Result<Option<Placed>> {
         let is_alone = self.runs.len() == 1;
         while let Some(at) = self.waiting.pop() {
             let run = &mut self.runs[at];
-            run.fill(read, places, if is_alone { left } else { 1 })?;
+            run.fill(read, places, self.leading, if is_alone { left } else { 1 })?;
             if let Some((place, _)) = run.rows.front_mut() {
                 self.heads.push(Reverse((std::mem::take(place), at)));
             }
         }
-        let Some(Reverse((_, at))) = self.heads.pop() else {
+        let Some(Reverse((place, at))) = self.heads.pop() else {
             return Ok(None);
         };
         self.waiting.push(at);
-        Ok(self.runs[at].rows.pop_front().map(|(_, row)| row))
+        Ok(self.runs[at].rows.pop_front().map(|(_, row)| (place, row)))
     }
 }
 
@@ -268,13 +314,19 @@ impl Run {
     }
 
     /// Reads at least `count` keys at a time, until there is a row or the span ends.
-    fn fill(&mut self, read: &dyn Snapshot, places: &Places, count: usize) -> Result<()> {
+    fn fill(
+        &mut self,
+        read: &dyn Snapshot,
+        places: &Places,
+        leading: Option<usize>,
+        count: usize,
+    ) -> Result<()> {
         while self.rows.is_empty() && !self.walk.has_ended() {
             let count = count.max(self.done.min(FIRST_ROWS_MAX) / 8);
             self.done += count;
             self.walk.visit(read, count, &mut |key, stored| {
                 let pair = (key.to_vec(), stored.to_vec());
-                self.rows.extend(places.row(read, pair)?);
+                self.rows.extend(places.row(read, pair, leading)?);
                 Ok(())
             })?;
         }

@@ -36,6 +36,7 @@ use sql_functions::rule_named;
 use super::projections::{REPLACED_RULE, SelectColumnsEarly};
 use super::volatile::SequencesByRow;
 use crate::guards::recursion::BoundRecursion;
+use crate::tables::join_lookups::MergeJoinedPartitions;
 
 /// DataFusion's rule that adds the required sorts and removes all others.
 const SORTING_RULE: &str = "EnsureRequirements";
@@ -49,6 +50,7 @@ pub fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let sorting = rules.iter().position(|rule| rule.name() == SORTING_RULE);
     rules.insert(sorting.unwrap_or(0), Arc::new(HideBuildOrder));
     rules.insert(sorting.unwrap_or(0), Arc::new(HideUniqueKeys));
+    rules.insert(sorting.unwrap_or(0), Arc::new(MergeJoinedPartitions));
     rules.insert(0, Arc::new(KeepSorts));
     rules.insert(0, Arc::new(SequencesByRow));
     rules.insert(0, Arc::new(BoundRecursion));

@@ -22,7 +22,9 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::Distribution;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -42,6 +44,36 @@ use crate::limits::LOOKUP_ROWS_MAX;
 
 /// Maximum memory of the rows that are read in advance, in bytes. The last batch may exceed it.
 const AHEAD_MAX_BYTES: usize = 16 << 20;
+
+/// Requires one partition of each side of a join; see [`has_partitions`]. It must come before
+/// DataFusion's rule that meets such requirements.
+#[derive(Debug)]
+pub struct MergeJoinedPartitions;
+
+impl PhysicalOptimizerRule for MergeJoinedPartitions {
+    rule_named!("MergeJoinedPartitions");
+
+    fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
+        plan.transform_up(|plan| {
+            let Some(join) = Join::of(&plan).filter(|_| has_partitions(&plan)) else {
+                return Ok(Transformed::no(plan));
+            };
+            let merged = |side: &Plan| -> Plan {
+                let one = Distribution::SinglePartition;
+                Arc::new(OutputRequirementExec::new(
+                    Arc::clone(side),
+                    None,
+                    one,
+                    None,
+                ))
+            };
+            // DataFusion itself merges the left side.
+            let sides = vec![Arc::clone(join.sides[LEFT]), merged(join.sides[RIGHT])];
+            replace_children_if_necessary(plan, sides).map(Transformed::yes)
+        })
+        .data()
+    }
+}
 
 /// Puts a [`JoinLookup`] above each join and filter that may benefit from it. It must be the last
 /// rule.

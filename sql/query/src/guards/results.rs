@@ -79,6 +79,11 @@ pub fn check(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     check_in(expr, Scope { schema, calls })
 }
 
+/// Returns true for the function that checks its argument and returns it.
+pub fn is_check(function: &ScalarUDF) -> bool {
+    *function == **CHECK
+}
+
 /// The columns of an operator, and the number of calls in all of its expressions.
 #[derive(Clone, Copy)]
 struct Scope<'a> {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{Column, Result, ScalarValue, internal_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
@@ -26,6 +26,7 @@ use types::schema::Table;
 
 use super::access_paths::{AccessPath, Choices, all_keys};
 use super::index_order::{Order, Ordered};
+use super::keys::KeyPart;
 use super::ordered_cursor::{OrderedCursor, Places};
 use super::provider::StoredTable;
 use super::ranges;
@@ -221,29 +222,14 @@ impl TableScan {
         Ok(choices.helpful().is_empty())
     }
 
-    /// Returns the name of a projected column, with that of its table, if the scan can find rows by
+    /// Returns the name of a part of a key, with that of its table, if the scan can find rows by
     /// its values.
-    pub(super) fn indexed_name(&self, column: usize) -> Option<String> {
-        // Filters may determine the parts of a key that are before this column.
-        let usable = match self.filters.is_empty() && self.stored.access.filter().is_none() {
-            true => 1,
-            false => usize::MAX,
-        };
-        let name = || format!("{}.{}", self.stored.table.name, self.column(column));
-        self.is_in_key(column, usable).then(name)
-    }
-
-    /// Returns true if the scan is changeable, and a projected column is among the first `parts` of
-    /// a key.
-    pub(super) fn is_in_key(&self, column: usize, parts: usize) -> bool {
-        let expr = self.column(column);
-        let mut usable = all_keys(&self.stored.keys).flat_map(|(_, all)| all.iter().take(parts));
-        self.is_changeable() && usable.any(|part| part.expr == expr)
-    }
-
-    /// Returns a projected column as filters refer to it.
-    pub(super) fn column(&self, column: usize) -> Expr {
-        Expr::Column(Column::new_unqualified(self.schema.field(column).name()))
+    pub(super) fn indexed_name(&self, part: &KeyPart) -> Option<String> {
+        // Filters may determine the parts of a key that are before this one.
+        let has_filters = !self.filters.is_empty() || self.stored.access.filter().is_some();
+        let mut first = all_keys(&self.stored.keys).filter_map(|(_, parts)| parts.first());
+        let name = || format!("{}.{}", self.stored.table.name, part.expr);
+        (has_filters || first.any(|of| of.expr == part.expr)).then(name)
     }
 
     /// Returns the keys of all rows that may pass the filters, and the indexes that found them.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch};
-use datafusion::arrow::datatypes::Schema;
+use datafusion::common::float_semantics::normalize_floats;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinSide, Result, ScalarValue};
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
@@ -14,19 +14,19 @@ use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
+use sql_functions::values::convert;
 
-use super::joins::{Join, Key, LEFT, column_of, scan_of};
+use super::joins::{Join, Key, LEFT, part_of};
 use crate::guards::checkpoints;
 use crate::limits::OUTER_ROWS_MAX;
+use crate::tables::keys::KeyPart;
 use crate::tables::scan::{Plan, Source, TableScan};
 
-/// A comparison of a column in a key of an inner table with a value of the outer row.
+/// A comparison of a part of a key of an inner table with a value of the outer row.
 pub struct Comparison<'p> {
     scan: &'p TableScan,
-    /// Position of the column in the scan.
-    column: usize,
+    part: &'p KeyPart,
     op: Operator,
     /// Computes the value from the outer row.
     value: Key,
@@ -71,8 +71,7 @@ impl<'p> Conditions<'p> {
             false => Operator::Eq,
         };
         for (key, other) in join.keys(side) {
-            let column = column_of(key, &conditions.inner.schema());
-            let test = column.and_then(|column| conditions.add(column, op, other, true));
+            let test = conditions.add(key, op, other, true);
             conditions.tests.extend(test);
         }
         if let Some(filter) = join.filter {
@@ -82,7 +81,7 @@ impl<'p> Conditions<'p> {
                 (is_inner, column.index)
             };
             for condition in split_conjunction(filter.expression()) {
-                let test = conditions.test(condition, filter.schema(), &place);
+                let test = conditions.test(condition, &place);
                 conditions.tests.extend(test);
             }
         }
@@ -96,7 +95,7 @@ impl<'p> Conditions<'p> {
         for condition in split_conjunction(filter.predicate()) {
             let is_subquery = |part: &Key| Ok(part.downcast_ref::<ScalarSubqueryExpr>().is_some());
             if condition.exists(is_subquery).unwrap_or(false) {
-                let test = conditions.test(condition, &filter.input().schema(), &|at| (true, at));
+                let test = conditions.test(condition, &|at| (true, at));
                 conditions.tests.extend(test);
             }
         }
@@ -104,14 +103,14 @@ impl<'p> Conditions<'p> {
     }
 
     /// Returns `None` if no key can serve the condition.
-    fn test(&mut self, condition: &Key, schema: &Schema, place: Place<'_>) -> Option<Test> {
+    fn test(&mut self, condition: &Key, place: Place<'_>) -> Option<Test> {
         use Operator::{And, Eq, Gt, GtEq, IsNotDistinctFrom, Lt, LtEq, Or};
         let binary = condition.downcast_ref::<BinaryExpr>()?;
         let (left, op, right) = (binary.left(), *binary.op(), binary.right());
         match op {
             And | Or => {
                 let known = self.comparisons.len();
-                let both = [left, right].map(|operand| self.test(operand, schema, place));
+                let both = [left, right].map(|operand| self.test(operand, place));
                 let tests: Vec<Test> = both.into_iter().flatten().collect();
                 match (op, tests.len()) {
                     (And, 1..) => Some(Test::All(tests)),
@@ -124,23 +123,21 @@ impl<'p> Conditions<'p> {
             }
             Eq | IsNotDistinctFrom | Lt | LtEq | Gt | GtEq => {
                 let orders = [(left, op, right), (right, op.swap().unwrap_or(op), left)];
-                orders.into_iter().find_map(|(column, op, value)| {
-                    let (true, column) = place(column_of(column, schema)?) else {
-                        return None;
-                    };
-                    self.add(column, op, &of_outer_row(value, place)?, false)
+                orders.into_iter().find_map(|(own, op, value)| {
+                    let own = of_side(own, true, place)?;
+                    self.add(&own, op, &of_side(value, false, place)?, false)
                 })
             }
             _ => None,
         }
     }
 
-    fn add(&mut self, column: usize, op: Operator, value: &Key, is_key: bool) -> Option<Test> {
-        let (scan, column) = scan_of(self.inner, column)?;
-        (scan.is_in_key(column, usize::MAX) && !is_volatile(value)).then(|| {
+    fn add(&mut self, own: &Key, op: Operator, value: &Key, is_key: bool) -> Option<Test> {
+        let (scan, part) = part_of(self.inner, own)?;
+        (!is_volatile(value)).then(|| {
             self.comparisons.push(Comparison {
                 scan,
-                column,
+                part,
                 op,
                 value: Arc::clone(value),
                 is_key,
@@ -152,7 +149,7 @@ impl<'p> Conditions<'p> {
     /// Returns the names of the columns by which rows can be looked up.
     pub fn names(&self) -> Vec<String> {
         let each = self.comparisons.iter();
-        let mut names = Vec::from_iter(each.filter_map(|of| of.scan.indexed_name(of.column)));
+        let mut names = Vec::from_iter(each.filter_map(|of| of.scan.indexed_name(of.part)));
         names.dedup();
         names
     }
@@ -164,6 +161,7 @@ impl<'p> Conditions<'p> {
             let value = comparison.value.evaluate(outer);
             value
                 .and_then(|value| value.into_array(outer.num_rows()))
+                .map(|values| normalize_floats(&values))
                 .ok()
         });
         Values {
@@ -174,10 +172,14 @@ impl<'p> Conditions<'p> {
     }
 }
 
-/// Converts a part of a condition to an expression over the outer row, if it uses no inner column.
-fn of_outer_row(value: &Key, place: Place<'_>) -> Option<Key> {
+/// Converts a part of a condition to an expression over the inner or the outer row, if it uses no
+/// column of the other one.
+fn of_side(value: &Key, is_inner: bool, place: Place<'_>) -> Option<Key> {
     let columns = collect_columns(value);
-    if columns.iter().any(|column| place(column.index()).0) {
+    if columns
+        .iter()
+        .any(|column| place(column.index()).0 != is_inner)
+    {
         return None;
     }
     let moved = Arc::clone(value).transform_up(|part: Key| {
@@ -210,9 +212,9 @@ impl Values<'_, '_> {
         let comparisons = &self.conditions.comparisons;
         let mut plan = Arc::clone(self.conditions.inner);
         let mut done: Vec<&TableScan> = Vec::new();
-        for Comparison { scan, column, .. } in comparisons {
+        for Comparison { scan, part, .. } in comparisons {
             let is_done = done.iter().any(|known| std::ptr::eq(*known, *scan));
-            if is_done || scan.indexed_name(*column).is_none() {
+            if is_done || scan.indexed_name(part).is_none() {
                 continue;
             }
             done.push(*scan);
@@ -262,10 +264,9 @@ impl Values<'_, '_> {
         arrays.collect()
     }
 
-    /// Returns the column of a comparison, as filters refer to it.
+    /// Returns the inner operand of a comparison, as filters refer to it.
     pub fn column(&self, at: usize) -> Expr {
-        let comparison = &self.conditions.comparisons[at];
-        comparison.scan.column(comparison.column)
+        self.conditions.comparisons[at].part.expr.clone()
     }
 
     /// Returns `column IN (…)` for a key of the join, or `None` if no row matches.
@@ -347,8 +348,7 @@ impl Values<'_, '_> {
             Operator::IsNotDistinctFrom => Operator::Eq,
             op => op,
         };
-        let schema = comparison.scan.schema();
-        let of = schema.field(comparison.column).data_type();
+        let of = &convert::arrow_type(comparison.part.data_type);
         if of.is_integer() && array.data_type() != of {
             value = match value.cast_to(of) {
                 Ok(value) => value,

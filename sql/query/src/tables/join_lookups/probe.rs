@@ -10,6 +10,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt64Array};
 use datafusion::arrow::compute::take;
 use datafusion::common::cast::as_boolean_array;
+use datafusion::common::float_semantics::normalize_floats;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinSide, Result, ScalarValue};
 use datafusion::execution::TaskContext;
@@ -117,9 +118,12 @@ impl Probe<'_, '_> {
         Ok(None)
     }
 
-    /// Computes the keys of the join for the rows of a side.
+    /// Computes the keys of the join for the rows of a side. They have 0 in the place of -0.
     fn keys(&self, side: usize, rows: &RecordBatch) -> Result<Vec<ArrayRef>> {
-        let evaluate = |(key, _): (&Key, &Key)| key.evaluate(rows)?.into_array(rows.num_rows());
+        let evaluate = |(key, _): (&Key, &Key)| {
+            let values = key.evaluate(rows)?.into_array(rows.num_rows())?;
+            Ok(normalize_floats(&values))
+        };
         self.join.keys(side).map(evaluate).collect()
     }
 

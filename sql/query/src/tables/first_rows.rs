@@ -13,8 +13,8 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::expr::Sort as Term;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, FetchType, Filter, Join, JoinType, Limit, LogicalPlan, SkipType, Sort,
-    TableScan, Union, lit,
+    Aggregate, Expr, FetchType, Filter, Join, JoinType, Limit, LogicalPlan, MaterializedCtePlan,
+    SkipType, Sort, TableScan, Union, lit,
 };
 
 use super::access_paths::all_keys;
@@ -587,7 +587,9 @@ fn is_of(expr: &Expr, schema: &DFSchema) -> bool {
 /// Returns true if a plan returns the same rows each time that it runs.
 fn is_repeatable(plan: &LogicalPlan) -> Result<bool> {
     let has_state = |node: &LogicalPlan| match node {
-        LogicalPlan::MaterializedCte(_) | LogicalPlan::RecursiveQuery(_) => true,
+        // A scan of a materialized WITH query reads the same rows again.
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(_))
+        | LogicalPlan::RecursiveQuery(_) => true,
         LogicalPlan::TableScan(scan) => !source_as_provider(&scan.source)
             .is_ok_and(|provider| provider.downcast_ref::<StoredTable>().is_some()),
         _ => false,

@@ -334,6 +334,7 @@ impl Running {
                 return Ok(Some((batch, self)));
             }
             self.rows = None;
+            self.is_repeated &= !sides::has_reread_much(&self.input)?;
             if let Some(source) = self.next_source()
                 && let Some(scan) = TableScan::find(&self.input, &self.first)
             {

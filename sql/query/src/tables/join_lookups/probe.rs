@@ -75,6 +75,9 @@ impl Probe<'_, '_> {
         let places = Places::new(read, &scan.stored.access, &self.first.order).map_err(boxed)?;
         let mut all = Collected::default();
         for _ in 0..RUNS_MAX {
+            if sides::has_reread_much(side)? {
+                break;
+            }
             let (mut batches, mut running) = (Vec::new(), HashMap::new());
             for (at, lane) in lanes.iter_mut().enumerate() {
                 while batches.len() < FIRST_ROWS_MAX / 2

@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNode;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::materialized_cte::MaterializedCteScanExec;
 
 use super::conditions::Conditions;
 use super::joins::{Join, LEFT, RIGHT};
 use crate::corrections::failure::boxed;
-use crate::limits::{OUTER_ROWS_MAX, RANGES_MAX};
+use crate::limits::{LOOKUP_ROWS_MAX, OUTER_ROWS_MAX, RANGES_MAX};
 use crate::tables::lookups::Lookup;
 use crate::tables::race::{self, KeyCursor};
 use crate::tables::scan::{First, Plan, TableScan};
@@ -119,6 +121,16 @@ pub fn has_costly_partner(plan: &Plan, first: &Arc<First>) -> Result<bool> {
         return Ok(true);
     }
     has_costly_partner(inputs[side], first)
+}
+
+/// Returns true if the runs of a plan so far have read so many rows of materialized WITH queries
+/// that it should run only once more. Each run reads all of their rows.
+pub fn has_reread_much(plan: &Plan) -> Result<bool> {
+    plan.exists(|node| {
+        let scan = node.downcast_ref::<MaterializedCteScanExec>();
+        let rows = scan.and_then(|scan| scan.metrics()?.output_rows());
+        Ok(rows.is_some_and(|rows| rows > LOOKUP_ROWS_MAX))
+    })
 }
 
 /// Returns true for a scan that neither looks up a few unique keys nor has a limit.

@@ -208,11 +208,15 @@ fn best<'l, 'a>(
     kept
 }
 
-/// Returns the primary key and the indexes, each with its parts. The newest index comes first.
+/// Returns the primary key, `ctid` and the indexes, each with its parts. The newest index comes
+/// first.
 pub fn all_keys(keys: &TableKeys) -> impl Iterator<Item = (Option<&IndexKeys>, &[KeyPart])> {
     let indexes = keys.indexes.iter().rev();
     let indexes = indexes.map(|index| (Some(index), &index.entry[..]));
-    std::iter::once((None, &keys.primary_key[..])).chain(indexes)
+    let ctid = keys.ctid.iter().map(|of| (None, std::slice::from_ref(of)));
+    std::iter::once((None, &keys.primary_key[..]))
+        .chain(ctid)
+        .chain(indexes)
 }
 
 /// Returns [`all_keys`], and the search indexes with their leading parts.

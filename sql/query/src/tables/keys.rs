@@ -21,6 +21,7 @@ use types::opaque::OpaqueType;
 use types::schema::{Column, Index, Indexed, KeyOrder, Table};
 use types::value::{DataType, Value};
 
+use super::stored_rows::{CTID, is_from_key};
 use crate::corrections::failure::{Phase, refusal};
 use crate::corrections::rewrite::{interval_keys, numerics};
 
@@ -42,6 +43,8 @@ pub struct KeyPart {
     pub order: KeyOrder,
     /// True for the result of an expression. See [`key_of_result`].
     pub is_computed: bool,
+    /// True for `ctid`, whose bytes are the whole key of a row after its owner.
+    pub is_whole_key: bool,
 }
 
 /// Returns the value that an index contains for the result of an expression. A DATETIME is stored
@@ -82,9 +85,11 @@ impl IndexKeys {
 }
 
 /// The keys of a table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TableKeys {
     pub primary_key: Vec<KeyPart>,
+    /// The column `ctid`, if the query uses it.
+    pub ctid: Option<KeyPart>,
     /// The indexes that queries can use. They are completely built, and keep the entries of each
     /// owner together.
     pub indexes: Vec<IndexKeys>,
@@ -139,9 +144,27 @@ impl TableKeys {
     pub fn restricted(&self, read: &dyn Read) -> Option<TableKeys> {
         (!self.searches.is_empty() && read.is_serializable()).then(|| TableKeys {
             primary_key: self.primary_key.clone(),
+            ctid: self.ctid.clone(),
             indexes: self.indexes.clone(),
             stale: self.stale.clone(),
             searches: Vec::new(),
+        })
+    }
+
+    /// Returns the keys together with `ctid`, if the table has been given this column.
+    pub fn with_ctid(&self, table: &Table) -> Option<TableKeys> {
+        let column = table.column_named(CTID).filter(|of| is_from_key(of))?;
+        let ctid = KeyPart {
+            expr: Expr::Column(ColumnRef::new_unqualified(CTID)),
+            data_type: column.data_type,
+            is_nullable: false,
+            order: KeyOrder::default(),
+            is_computed: false,
+            is_whole_key: true,
+        };
+        Some(TableKeys {
+            ctid: Some(ctid),
+            ..self.clone()
         })
     }
 
@@ -168,6 +191,7 @@ impl TableKeys {
         }
         Ok(TableKeys {
             primary_key,
+            ctid: None,
             indexes,
             stale,
             searches,
@@ -266,6 +290,7 @@ fn of_column(column: &Column, order: KeyOrder) -> Result<KeyPart> {
         is_nullable: column.nullable,
         order,
         is_computed: false,
+        is_whole_key: false,
     })
 }
 
@@ -285,6 +310,7 @@ pub fn of_text(
         is_nullable: true,
         order,
         is_computed: true,
+        is_whole_key: false,
     }))
 }
 

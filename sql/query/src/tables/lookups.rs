@@ -34,15 +34,19 @@ impl PartBounds {
     ) -> Vec<PartBounds> {
         let mut all: Vec<PartBounds> = parts.iter().map(|_| PartBounds::default()).collect();
         for bound in bounds::all_bounds(parts, filters) {
-            let (here, order) = (&mut all[bound.part], parts[bound.part].order);
+            let (here, part) = (&mut all[bound.part], &parts[bound.part]);
             match bound.allows {
                 Allowed::OneOf(values) => {
-                    let list = values.iter().map(|value| with_value(&[], value, order));
+                    let list = values.into_iter().map(|value| match value {
+                        Value::Bytes(key) if part.is_whole_key => key,
+                        value => with_value(&[], &value, part.order),
+                    });
                     let mut list: Vec<Vec<u8>> = list.collect();
                     list.sort_unstable();
                     list.dedup();
                     here.lists.push(list);
                 }
+                _ if part.is_whole_key => {}
                 limit => here.limits.push(limit),
             }
         }
@@ -181,6 +185,10 @@ impl<'a> Lookup<'a> {
     pub fn range(&self, prefix: &[u8]) -> Option<KeyRange> {
         match self.parts.get(self.listed) {
             Some(next) => range(prefix, next.order, &self.limits),
+            // A client can give any bytes, such as the beginning of many keys.
+            None if self.parts.iter().any(|part| part.is_whole_key) => {
+                Some(KeyRange::only(prefix.to_vec()))
+            }
             None => Some(KeyRange::prefix(prefix)),
         }
     }

@@ -37,6 +37,7 @@ impl StoredTable {
     /// Creates the provider.
     pub fn new(read: Arc<dyn Snapshot>, access: RowAccess, keys: Arc<TableKeys>) -> StoredTable {
         let keys = keys.restricted(&*read).map_or(keys, Arc::new);
+        let keys = keys.with_ctid(access.table()).map_or(keys, Arc::new);
         StoredTable {
             read,
             table: Arc::clone(access.table()),

@@ -88,6 +88,7 @@ fn allowed((name, data_type): (&str, DataType), filters: &[Expr]) -> Vec<Allowed
         is_nullable: true,
         order: KeyOrder::default(),
         is_computed: false,
+        is_whole_key: false,
     };
     let bounds = bounds::all_bounds(&[part], filters).into_iter();
     bounds.map(|bound| bound.allows).collect()

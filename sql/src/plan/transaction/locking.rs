@@ -13,13 +13,14 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::locks::RowLocks;
 use sql_catalog::session::Param;
 use sql_query::{LockedTable, params};
+use sql_syntax::calls::{call, unnamed};
 use sql_syntax::names::{CHANGING_FUNCTIONS, fold, last_part};
 use sql_syntax::parse;
 use sql_syntax::statement::{InsertSource, InsertValue, Statement};
 use sql_syntax::visitors::{has_locks, visit, visit_mut};
 use sqlparser::ast::{
-    BinaryOperator, Expr, LimitClause, ObjectName, Query, SetExpr, Value as Literal, VisitMut,
-    Visitor, VisitorMut, With,
+    BinaryOperator, CastKind, DataType as SqlType, Expr, LimitClause, ObjectName, Query, SetExpr,
+    Value as Literal, VisitMut, Visitor, VisitorMut, With,
 };
 use types::limits::PARAMS_MAX;
 use types::value::Value;
@@ -197,6 +198,13 @@ impl Subqueries {
 impl VisitorMut for Subqueries {
     type Break = ();
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::Exists { subquery, .. } = expr {
+            lock_one_row(subquery);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         if let SetExpr::Query(inner) = &*query.body {
             let has_limit = inner.limit_clause.is_some() || inner.fetch.is_some();
@@ -227,6 +235,39 @@ impl VisitorMut for Subqueries {
             outer.visited += 1;
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Limits the subquery of EXISTS to its first row, if it locks rows.
+fn lock_one_row(query: &mut Query) {
+    if query.fetch.is_some() {
+        return;
+    }
+    if query.locks.is_empty() {
+        if let (SetExpr::Query(inner), None) = (&mut *query.body, &query.limit_clause) {
+            lock_one_row(inner);
+        }
+        return;
+    }
+    let clause = query.limit_clause.get_or_insert(LimitClause::LimitOffset {
+        limit: None,
+        offset: None,
+        limit_by: Vec::new(),
+    });
+    if let LimitClause::LimitOffset { limit, .. } = clause {
+        let one = Expr::Value(Literal::Number("1".to_owned(), false).into());
+        *limit = Some(match limit.take() {
+            Some(rows) => {
+                let rows = Expr::Cast {
+                    kind: CastKind::Cast,
+                    expr: Box::new(rows),
+                    data_type: SqlType::BigInt(None),
+                    format: None,
+                };
+                call("least", vec![unnamed(rows), unnamed(one)])
+            }
+            None => one,
+        });
     }
 }
 

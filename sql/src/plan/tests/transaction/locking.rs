@@ -206,6 +206,34 @@ fn a_subquery_runs_once_and_its_rows_are_those_that_change() {
 }
 
 #[test]
+fn exists_locks_only_its_first_row() {
+    let jobs = Jobs::new();
+    let exists = |query: &str| {
+        let (found, locks) = jobs.run(&format!("SELECT 1 WHERE EXISTS ({query})"));
+        assert_eq!(found.is_empty(), locks.is_empty(), "{query}");
+        Vec::from_iter(locks.into_iter().map(|lock| lock.key))
+    };
+    let row = |id: i32| {
+        jobs.run(&format!("SELECT 1 FROM jobs WHERE id = {id} FOR UPDATE"))
+            .1
+    };
+    for (query, id) in [
+        ("SELECT FROM jobs WHERE id > 1 FOR UPDATE", 2),
+        ("(SELECT * FROM jobs WHERE id > 1 FOR SHARE)", 2),
+        ("SELECT 1 FROM jobs ORDER BY id DESC LIMIT 3 FOR UPDATE", 3),
+        ("SELECT 1 FROM jobs WHERE id > 1 LIMIT NULL FOR UPDATE", 2),
+    ] {
+        assert_eq!(exists(query), [row(id).remove(0).key], "{query}");
+    }
+    assert!(exists("SELECT 1 FROM jobs LIMIT 0 FOR UPDATE").is_empty());
+    jobs.others.lock(&row(1));
+    for limit in ["", "LIMIT 2"] {
+        let query = format!("SELECT 1 FROM jobs {limit} FOR UPDATE SKIP LOCKED");
+        assert_eq!(exists(&query), [row(2).remove(0).key], "{query}");
+    }
+}
+
+#[test]
 fn queries_that_cannot_lock_rows_are_refused() {
     let jobs = Jobs::new();
     let refused = [

@@ -39,7 +39,7 @@ const PLANNED: [(&str, &str); 6] = [
     ("JOIN (VALUES (1), (2), (3)) v (k) ON id = k", "JoinLookup"),
 ];
 /// These statements return the rows that they find, or mark them.
-const WRITES: [&str; 10] = [
+const WRITES: [&str; 11] = [
     "SELECT id FROM app.t FOR UPDATE",
     "UPDATE app.t SET mark = 1 WHERE id IN (1, 2, 3)",
     "UPDATE app.t SET mark = 1 WHERE n + 0 < 4",
@@ -47,6 +47,7 @@ const WRITES: [&str; 10] = [
     "DELETE FROM app.t RETURNING id",
     "DELETE FROM app.t WHERE n < 4 RETURNING id",
     "DELETE FROM app.t WHERE words @@ 'tea'::tsquery RETURNING id",
+    r"DELETE FROM app.t WHERE ctid IN ('\x0580000001', '\x0580000002', '\x0580000003') RETURNING id",
     "MERGE INTO app.t USING (VALUES (1), (2), (3)) v (k) ON id = k \
      WHEN MATCHED THEN UPDATE SET mark = 1 WHEN NOT MATCHED THEN INSERT VALUES (k, k, 0)",
     "INSERT INTO app.t VALUES (1, 7), (2, 8), (3, 9) ON CONFLICT (id) DO UPDATE SET mark = 1",

@@ -8,6 +8,8 @@ CREATE TABLE messages (id BIGINT PRIMARY KEY, room BIGINT, author INT, body TEXT
 CREATE INDEX by_room ON messages (room, id)
 CREATE INDEX ON messages (author) WHERE body <> 'text 1'
 CREATE INDEX ON people (lower(name))
+CREATE INDEX ON people (score DESC)
+CREATE INDEX ON messages (at)
 CREATE INDEX ON members (who, seen)
 CREATE INDEX ON messages USING gin (to_tsvector('simple', body))
 CREATE USER TABLE notes (id INT PRIMARY KEY, room INT, body TEXT)
@@ -77,6 +79,8 @@ SELECT r.id, s.n FROM rooms r LEFT JOIN (SELECT room, count(*) AS n FROM message
 SELECT * FROM (SELECT DISTINCT room, n FROM (SELECT room, author % 2, max(id) AS n FROM messages GROUP BY 1, 2) a) b JOIN rooms r ON r.id = b.room AND b.room = {int} WHERE n > 9
 SELECT id, tags || {ints}::text[], ({int})::text FROM people WHERE id = ANY ({ints}::bigint[])
 SELECT b.room, b.seen, count(m.id) FILTER (WHERE m.id > (b.seen)), r.id, r.title FROM members b JOIN rooms r ON (b.room = r.id) LEFT JOIN messages m ON (r.id = m.room) WHERE b.person = {int} GROUP BY b.room, b.seen, r.id
+SELECT id FROM people WHERE score > 0.5 ORDER BY score, id DESC LIMIT {rows};
+SELECT id FROM messages WHERE author <> {int} ORDER BY at DESC, id LIMIT {rows} OFFSET {rows};
 SELECT room FROM members WHERE who = current_user AND person <= {int}
 SELECT * FROM members WHERE who IN ('ann', {text})
 SELECT v.body, r.title FROM recent v JOIN rooms r ON r.id = v.room WHERE v.room = {int}

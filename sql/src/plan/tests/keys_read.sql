@@ -3,11 +3,11 @@
 -- plan, and with one that prefers indexes. Under policies, the queries marked with * read all rows
 -- that their best index finds.
 
-CREATE {kind} TABLE users (id INT PRIMARY KEY, name TEXT UNIQUE, is_active BOOLEAN)
+CREATE {kind} TABLE users (id INT PRIMARY KEY, name TEXT UNIQUE, is_active BOOLEAN, score FLOAT8, rating REAL)
 CREATE {kind} TABLE rooms (id BIGINT PRIMARY KEY, slug TEXT UNIQUE)
 CREATE {kind} TABLE members (who INT, room BIGINT, last_read BIGINT, PRIMARY KEY (who, room))
 CREATE {kind} TABLE messages (id BIGINT PRIMARY KEY, room BIGINT NOT NULL, sender INT, recipient INT, tenant INT, state TEXT, at BIGINT, body TEXT)
-INSERT INTO users SELECT i, 'user ' || i, i % 9 <> 0 FROM generate_series(0, {n} / 10 - 1) i
+INSERT INTO users SELECT i, 'user ' || i, i % 9 <> 0, (i * 37 % ({n} / 10)) / 8.0, i / 10.0 FROM generate_series(0, {n} / 10 - 1) i
 INSERT INTO rooms SELECT i, 'room ' || i FROM generate_series(0, 50) i
 INSERT INTO members SELECT w, (w + r * 7) % 50, {n} - 150 FROM generate_series(0, 19) w, generate_series(0, 4) r
 INSERT INTO messages SELECT i, i % 50, i % ({n} / 10), (i * 7 + 3) % ({n} / 10), i % 4, CASE WHEN i % 7 = 0 THEN 'draft' ELSE 'sent' END, CASE WHEN i > 5 THEN i / 3 END, 'text ' || i % 11 FROM generate_series(1, {n}) i
@@ -18,6 +18,9 @@ CREATE INDEX ON messages (sender)
 CREATE INDEX ON messages (recipient)
 CREATE INDEX ON messages (tenant)
 CREATE INDEX ON messages (state)
+CREATE INDEX ON users (score)
+CREATE INDEX ON users (rating DESC)
+CREATE INDEX ON users (upper(name))
 
 -- The last messages of some rooms.
 10 20020 SELECT r.id, l.body FROM rooms r LEFT JOIN LATERAL (SELECT body FROM messages m WHERE m.room = r.id ORDER BY m.id DESC LIMIT 1) l ON true WHERE r.id > 45 ORDER BY 1
@@ -57,6 +60,27 @@ CREATE INDEX ON messages (state)
 2 2 SELECT min(at), max(at) FROM messages WHERE room = 3
 2 2 SELECT (SELECT id FROM messages ORDER BY id LIMIT 1), (SELECT id FROM messages ORDER BY id DESC LIMIT 1)
 
+-- Floats.
+10 10 SELECT id FROM users ORDER BY score DESC LIMIT 10
+8 8 SELECT id FROM users WHERE score > {n} / 80 - 1.1 ORDER BY 1
+1 1 SELECT max(score) FROM users
+2 2 SELECT min(score), max(score) FROM users
+8 8 SELECT id FROM users WHERE rating < 0.7 ORDER BY 1
+6 6 SELECT id FROM users ORDER BY rating, id LIMIT 5
+
+-- An index has only the first terms of the order.
+21 21 SELECT id FROM messages ORDER BY at DESC, id LIMIT 20
+44 44 SELECT m.id, u.name FROM messages m JOIN users u ON u.id = m.sender ORDER BY m.at, m.body, m.id DESC LIMIT 10 OFFSET 10
+15 15 SELECT r.id, (SELECT m.id FROM messages m WHERE m.room = r.id ORDER BY m.at DESC, m.id LIMIT 1) FROM rooms r WHERE r.id < 5 ORDER BY 1
+
+-- Joins with a UNION ALL, by an expression, and with a materialized query.
+25 26 SELECT body FROM messages WHERE id IN (SELECT id FROM messages WHERE sender = 50 UNION ALL SELECT last_read FROM members WHERE who = 5) ORDER BY id
+7 7 SELECT m.id FROM messages m JOIN (SELECT 7 AS id UNION ALL SELECT id FROM rooms WHERE id < 3) k USING (id) ORDER BY 1
+2 2 SELECT u.id FROM (VALUES ('User 7'), ('user 8')) v (name) JOIN users u ON upper(u.name) = upper(v.name) ORDER BY 1
+4 4 SELECT r.id, u.id FROM rooms r LEFT JOIN users u ON upper(u.name) = replace(upper(r.slug), 'ROOM', 'USER') WHERE r.id IN (1, 2) ORDER BY 1
+205 201 WITH own AS MATERIALIZED (SELECT room FROM members WHERE who = 5) SELECT m.id FROM messages m JOIN own USING (room) ORDER BY m.id DESC LIMIT 20
+40 40 WITH page AS MATERIALIZED (SELECT id, sender FROM messages ORDER BY id DESC LIMIT 20) SELECT p.id, u.name FROM page p JOIN users u ON u.id = p.sender ORDER BY 1
+
 -- Several indexes.
 20 20 SELECT id FROM messages WHERE sender = 50 OR recipient = 50 ORDER BY 1
 10 10 SELECT id FROM messages WHERE sender = 50 AND state = 'sent' ORDER BY 1
@@ -81,3 +105,4 @@ CREATE INDEX ON messages (state)
 10 10 UPDATE messages SET body = 'read' WHERE sender = 50 AND state = 'sent' RETURNING id
 20 20 UPDATE messages SET body = 'read' WHERE sender = 50 OR recipient = 50 RETURNING id
 10 10 DELETE FROM messages WHERE (at, id) < (5, 16) RETURNING id
+20 20 DELETE FROM messages WHERE ctid IN (SELECT ctid FROM messages WHERE state = 'draft' LIMIT 10) RETURNING id

@@ -54,6 +54,13 @@ async fn copy_writes_and_reads_many_rows() {
     assert_eq!(rows.len(), 4_501);
     assert_eq!(rows[0].get::<i32>(0), -1);
     assert_eq!(rows[0].get::<&str>(1), "é");
+
+    for (option, data) in [("FORCE_NULL", "-2,\"\"\n"), ("FORCE_NOT_NULL", "-3,\n")] {
+        let copy = format!("COPY t FROM STDIN (FORMAT csv, {option} (words))");
+        assert_eq!(copy_in(&client, &copy, data).await.unwrap(), 1);
+    }
+    let forced = "COPY (SELECT * FROM t WHERE id < -1 ORDER BY id) TO STDOUT";
+    assert_eq!(copy_out(&client, forced).await, "-3\t\n-2\t\\N\n");
 }
 
 #[tokio::test]

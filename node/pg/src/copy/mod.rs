@@ -6,6 +6,7 @@
 //! can also ask that each INSERT commits on its own. COPY TO reads a table in pages of one
 //! snapshot.
 
+mod forced;
 mod read;
 mod receive;
 mod send;

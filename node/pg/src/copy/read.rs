@@ -8,6 +8,7 @@ use sql::statement::{CopyFormat, CopyOptions};
 use types::value::Value;
 
 use super::super::{errors, values};
+use super::forced;
 use crate::limits::PG_MESSAGE_MAX_BYTES;
 
 /// The first bytes of binary data.
@@ -22,6 +23,10 @@ pub struct Reader {
     options: CopyOptions,
     /// Names and types of the columns.
     columns: Vec<(String, Type)>,
+    /// For each column, true if the text for NULL has this meaning also in quotes.
+    force_null: Vec<bool>,
+    /// For each column, true if the text for NULL does not have this meaning without quotes.
+    force_not_null: Vec<bool>,
     /// Received data that has not been returned as rows yet.
     data: BytesMut,
     /// Number of bytes in `data` that were searched for the end of the next line.
@@ -44,8 +49,19 @@ pub struct Reader {
 
 impl Reader {
     /// Creates a reader of rows with these columns.
-    pub fn new(options: CopyOptions, columns: Vec<(String, Type)>) -> Reader {
-        Reader {
+    ///
+    /// # Errors
+    /// If an option names another column.
+    pub fn new(options: CopyOptions, columns: Vec<(String, Type)>) -> PgWireResult<Reader> {
+        let names = Vec::from_iter(columns.iter().map(|(name, _)| name.as_str()));
+        let forced = |option: &str, listed: Option<&[String]>| {
+            forced::columns(option, listed, &names).map_err(|error| errors::of(&error))
+        };
+        let force_null = forced("FORCE_NULL", options.force_null.as_deref())?;
+        let force_not_null = forced("FORCE_NOT_NULL", options.force_not_null.as_deref())?;
+        Ok(Reader {
+            force_null,
+            force_not_null,
             has_begun: options.format != CopyFormat::Binary && !options.has_header,
             options,
             columns,
@@ -57,7 +73,7 @@ impl Reader {
             line: 0,
             has_ended: false,
             is_complete: false,
-        }
+        })
     }
 
     /// Returns the number of the last line that was read. In binary data, each row counts as one.
@@ -231,7 +247,11 @@ impl Reader {
                     self.check_count(values.len())?;
                     let bytes = std::mem::take(&mut value);
                     // Quotes distinguish an empty text from NULL.
-                    let is_null = !has_quotes && bytes == self.options.null.as_bytes();
+                    let may_be_null = match has_quotes {
+                        true => self.force_null[values.len()],
+                        false => !self.force_not_null[values.len()],
+                    };
+                    let is_null = may_be_null && bytes == self.options.null.as_bytes();
                     values.push(if is_null { Value::Null } else { text(bytes)? });
                     has_quotes = false;
                     if delimiter_or_end.is_none() {
@@ -458,7 +478,7 @@ mod tests {
             .expect(statement)
             .options;
         let columns = vec![("a".to_owned(), Type::INT4), ("b".to_owned(), Type::TEXT)];
-        let mut reader = Reader::new(options, columns);
+        let mut reader = Reader::new(options, columns)?;
         let mut rows = Vec::new();
         for piece in data.chunks(piece) {
             reader.add(piece);
@@ -532,6 +552,33 @@ mod tests {
         let other = "COPY t FROM STDIN (FORMAT csv, QUOTE '''', ESCAPE '\\', DELIMITER ';')";
         let data = b"1;'a\\'b\\\\\n'\n";
         assert_eq!(rows(other, data), [json!(["1", "a'b\\\n"])]);
+    }
+
+    #[test]
+    fn options_decide_which_values_of_csv_are_null() {
+        let data = b",\n\"\",\"\"\n";
+        for (options, expected) in [
+            (
+                "(FORMAT csv, FORCE_NULL (b))",
+                json!([[null, null], ["", null]]),
+            ),
+            (
+                "(FORMAT csv, FORCE_NOT_NULL *)",
+                json!([["", ""], ["", ""]]),
+            ),
+            (
+                "CSV FORCE NOT NULL a FORCE NULL a, b",
+                json!([["", null], [null, null]]),
+            ),
+        ] {
+            let found = rows(&format!("COPY t FROM STDIN {options}"), data);
+            assert_eq!(json!(found), expected, "{options}");
+        }
+        let other = error("COPY t FROM STDIN CSV FORCE NULL c", data);
+        assert!(
+            other.contains("FORCE_NULL column \"c\" not referenced"),
+            "{other}"
+        );
     }
 
     #[test]

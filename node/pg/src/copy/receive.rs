@@ -92,7 +92,7 @@ where
     let input = Input {
         table,
         columns,
-        reader: Reader::new(options, of_reader),
+        reader: Reader::new(options, of_reader)?,
         values: Vec::new(),
         bytes: 0,
         held: session.memory.nothing(),

@@ -1,12 +1,10 @@
 //! Writes the rows of a result for COPY TO, in the formats of PostgreSQL's manual.
 
-use std::collections::BTreeSet;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use pgwire::messages::data::DataRow;
 use sql::statement::{CopyFormat, CopyOptions};
-use types::{Error, ErrorCode};
 
+use super::forced;
 use super::read::SIGNATURE;
 
 /// Turns rows into data for the client.
@@ -14,7 +12,7 @@ pub struct Writer {
     options: CopyOptions,
     /// Number of columns. Rows can have more values, which are left out.
     columns: i16,
-    /// For each column, true if its values are always quoted. Empty without FORCE_QUOTE.
+    /// For each column, true if its values are always quoted.
     is_quoted: Vec<bool>,
 }
 
@@ -34,17 +32,8 @@ impl Writer {
     /// # Errors
     /// `INVALID_SQL` if one of them is not copied.
     pub fn find_quoted(&mut self, names: &[&str]) -> types::Result<()> {
-        let Some(forced) = &self.options.force_quote else {
-            return Ok(());
-        };
-        let known: BTreeSet<&str> = names.iter().copied().collect();
-        let forced: BTreeSet<&str> = forced.iter().map(String::as_str).collect();
-        if let Some(name) = forced.difference(&known).next() {
-            let message = format!("FORCE_QUOTE column \"{name}\" not referenced by COPY");
-            return Err(Error::new(ErrorCode::InvalidSql, message));
-        }
-        let is_quoted = |name: &&str| forced.is_empty() || forced.contains(name);
-        self.is_quoted = names.iter().map(is_quoted).collect();
+        let listed = self.options.force_quote.as_deref();
+        self.is_quoted = forced::columns("FORCE_QUOTE", listed, names)?;
         Ok(())
     }
 

@@ -41,6 +41,10 @@ pub(super) fn copy(tokens: &mut Tokens<'_>) -> Result<CopyStatement> {
     if is_from && given.force_quote.is_some() {
         return Err(error("COPY force quote only available using COPY TO"));
     }
+    if !is_from && given.has_forced_nulls() {
+        let message = "COPY force null and force not null only available using COPY FROM";
+        return Err(error(message));
+    }
     Ok(CopyStatement {
         subject,
         is_from,
@@ -79,14 +83,26 @@ struct Given {
     quote: Option<u8>,
     escape: Option<u8>,
     force_quote: Option<Vec<String>>,
+    force_null: Option<Vec<String>>,
+    force_not_null: Option<Vec<String>>,
 }
 
 impl Given {
+    fn has_forced_nulls(&self) -> bool {
+        self.force_null.is_some() || self.force_not_null.is_some()
+    }
+
     /// Parses an option in parentheses: a name, which a value can follow.
     fn option(&mut self, tokens: &mut Tokens<'_>) -> Result<()> {
         let name = tokens.name_or_string_any("an option")?.to_ascii_lowercase();
-        if name == "force_quote" {
-            self.force_quote = Some(match tokens.take(&Token::Mul) {
+        let forced = match name.as_str() {
+            "force_quote" => Some(&mut self.force_quote),
+            "force_null" => Some(&mut self.force_null),
+            "force_not_null" => Some(&mut self.force_not_null),
+            _ => None,
+        };
+        if let Some(forced) = forced {
+            *forced = Some(match tokens.take(&Token::Mul) {
                 true => Vec::new(),
                 false => tokens.parenthesized(|tokens| tokens.name("a column"))?,
             });
@@ -104,11 +120,15 @@ impl Given {
     fn old_option(&mut self, tokens: &mut Tokens<'_>) -> Result<()> {
         let name = tokens.name_or_string_any("an option")?.to_ascii_lowercase();
         if name == "force" {
-            if !tokens.take_words(&["QUOTE"]) {
-                return Err(SqlState::Unsupported
-                    .invalid("not supported: FORCE NULL and FORCE NOT NULL of COPY"));
-            }
-            self.force_quote = Some(match tokens.take(&Token::Mul) {
+            let forced = if tokens.take_words(&["QUOTE"]) {
+                &mut self.force_quote
+            } else if tokens.take_words(&["NULL"]) {
+                &mut self.force_null
+            } else {
+                tokens.expect_words(&["NOT", "NULL"])?;
+                &mut self.force_not_null
+            };
+            *forced = Some(match tokens.take(&Token::Mul) {
                 true => Vec::new(),
                 false => tokens.list(|tokens| tokens.name("a column"))?,
             });
@@ -184,6 +204,10 @@ impl Given {
         if !is_csv && self.force_quote.is_some() {
             return Err(error("COPY force quote available only in CSV mode"));
         }
+        if !is_csv && self.has_forced_nulls() {
+            let message = "COPY force null and force not null available only in CSV mode";
+            return Err(error(message));
+        }
         let quote = self.quote.unwrap_or(b'"');
         let options = CopyOptions {
             format,
@@ -193,6 +217,8 @@ impl Given {
             quote,
             escape: self.escape.unwrap_or(quote),
             force_quote: self.force_quote,
+            force_null: self.force_null,
+            force_not_null: self.force_not_null,
         };
         let (delimiter, null) = (options.delimiter, options.null.as_bytes());
         // Refuse delimiters that can be part of an escape sequence, such as the `n` in `\n`.
@@ -281,6 +307,8 @@ mod tests {
             quote: b'\'',
             escape: b'\\',
             force_quote: None,
+            force_null: None,
+            force_not_null: None,
         };
         for text in [
             "COPY t FROM STDIN (FORMAT csv, DELIMITER ';', NULL 'NULL', HEADER, QUOTE '''', \
@@ -317,7 +345,8 @@ mod tests {
             ("COPY t FROM STDIN (DELIMITER 'a')", "cannot be \"a\""),
             ("COPY t FROM STDIN (FORMAT binary, HEADER)", "BINARY mode"),
             ("COPY t FROM STDIN (QUOTE '|')", "only in CSV"),
-            ("COPY t FROM STDIN (FORCE_NULL (a))", "not supported"),
+            ("COPY t FROM STDIN (FORCE_NULL (a))", "only in CSV"),
+            ("COPY t TO STDOUT CSV FORCE NOT NULL a", "using COPY FROM"),
             ("COPY t FROM STDIN WHERE a > 1", "a value in single quotes"),
             ("COPY t FROM STDIN (HEADER match)", "Boolean"),
         ] {

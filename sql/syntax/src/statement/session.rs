@@ -211,6 +211,10 @@ pub struct CopyOptions {
     /// FORCE_QUOTE: in CSV, the columns whose values are always quoted. An empty list stands for
     /// all columns.
     pub force_quote: Option<Vec<String>>,
+    /// FORCE_NULL: the same for the columns in which `null` stands for NULL also in quotes.
+    pub force_null: Option<Vec<String>>,
+    /// FORCE_NOT_NULL: the same for the columns in which `null` without quotes is a text.
+    pub force_not_null: Option<Vec<String>>,
 }
 
 /// The formats of PostgreSQL.

@@ -13,6 +13,8 @@ pub enum Fault {
     Accepted,
     /// Duet returns an internal error.
     Internal,
+    /// An error of Duet shows a name of Arrow or DataFusion.
+    Leak,
     /// A column has another type.
     Type,
     /// A column has another name.
@@ -40,13 +42,16 @@ fn difference(fault: Fault, detail: impl Into<String>) -> Option<Difference> {
 }
 
 /// Returns the first difference between two results of `sql`. An error of Duet is not a difference,
-/// because Duet may support less than PostgreSQL. Only an internal error is one.
+/// because Duet may support less than PostgreSQL. Only an internal error is one, and an error
+/// with a name of the query engine.
 pub fn compare(sql: &str, duet: &Outcome, postgres: &Outcome) -> Option<Difference> {
     match (duet, postgres) {
         (Outcome::Refusal(error), _) if error.is_internal => {
             difference(Fault::Internal, &error.message)
         }
-        (Outcome::Refusal(_), _) => None,
+        (Outcome::Refusal(error), _) => {
+            engine_name(&error.message).and(difference(Fault::Leak, &error.message))
+        }
         (Outcome::Answer(answer), Outcome::Refusal(error)) => difference(
             Fault::Accepted,
             format!(
@@ -58,6 +63,19 @@ pub fn compare(sql: &str, duet: &Outcome, postgres: &Outcome) -> Option<Differen
         ),
         (Outcome::Answer(duet), Outcome::Answer(postgres)) => answers(sql, duet, postgres),
     }
+}
+
+/// Names of Arrow's types and of parts of DataFusion, which mean nothing to users.
+const ENGINE_NAMES: &str = "Arrow arrow DataFusion datafusion Binary BinaryView Boolean Date32 \
+    Date64 Decimal128 Decimal256 Dictionary Duration Field FixedSizeBinary FixedSizeList Float32 \
+    Float64 Int8 Int16 Int32 Int64 Interval IntervalMonthDayNano LargeBinary LargeList LargeUtf8 \
+    List Literal MonthDayNano Null ScalarValue Struct Time32 Time64 Timestamp TypeSignature UInt8 \
+    UInt32 UInt64 Utf8 Utf8View";
+
+/// Returns the first of the [`ENGINE_NAMES`] in a message.
+pub fn engine_name(message: &str) -> Option<&str> {
+    let mut words = message.split(|letter: char| !letter.is_alphanumeric());
+    words.find(|word| ENGINE_NAMES.split(' ').any(|name| name == *word))
 }
 
 fn answers(sql: &str, duet: &Answer, postgres: &Answer) -> Option<Difference> {
@@ -187,6 +205,16 @@ mod tests {
             fault("SELECT", &zeros, &other("a", Kind::Decimal, "1.5")),
             None
         );
+    }
+
+    #[test]
+    fn an_error_must_not_show_the_types_of_arrow() {
+        let refusal = Outcome::Refusal(Refusal {
+            code: String::new(),
+            message: "cannot add Timestamp(µs) and Null".into(),
+            is_internal: false,
+        });
+        assert_eq!(fault("SELECT", &refusal, &refusal), Some(Fault::Leak));
     }
 
     #[test]

@@ -8,7 +8,7 @@
 
 pub mod answer;
 pub mod compare;
-mod duet;
+pub mod duet;
 mod generate;
 mod grammar;
 pub mod intended;

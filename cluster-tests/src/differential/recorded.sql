@@ -81,3 +81,14 @@ SELECT sum(n::real / 10), avg(n::real) FROM plain
 SELECT regexp_replace('foobar', 'foo|foobar', 'x'), regexp_substr(name, '(a|ab)(b*)') FROM plain
 SELECT regexp_replace(name, 'a*', '-', 'g'), E'a\nb' ~ 'a.b', name ~ '\ya' FROM plain
 SELECT (SELECT id FROM plain ORDER BY id LIMIT 1) AS a, (SELECT id FROM plain ORDER BY id DESC LIMIT 1) AS b
+-- Errors that once showed names of Arrow or DataFusion, or were internal ones.
+SELECT name & name FROM plain
+SELECT NULL % INTERVAL '1 day'
+SELECT CASE WHEN flag THEN ROW(1, 2) ELSE ARRAY[n] END FROM plain
+SELECT NOT ROW(1, 2)
+SELECT ROW(1, 2) BETWEEN 1 AND 2
+SELECT substr(name) FROM plain
+SELECT generate_subscripts(n, 1) FROM plain
+SELECT ARRAY[n] LIKE NULL FROM plain
+SELECT 1.5::numeric || raw FROM plain
+SELECT moment + NULL, moment - NULL, day - NULL, clock + NULL FROM plain

@@ -451,7 +451,8 @@ pub fn type_name(arrow: &ArrowType) -> String {
             row @ ArrowType::List(_) => return type_name(row),
             element => return format!("{}[]", type_name(element)),
         },
-        other => return other.to_string(),
+        whole if whole.is_integer() => "bigint",
+        _ => "unknown",
     }
     .to_owned()
 }

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use cluster_tests::{differential, size};
+use cluster_tests::differential::answer::Outcome;
+use cluster_tests::differential::compare::engine_name;
+use cluster_tests::differential::duet::Duet;
+use cluster_tests::{Cluster, differential, size};
 
 /// The seed is fixed, so that each test run has the same statements, and a new failure comes from a
 /// change of the code.
@@ -40,4 +43,58 @@ async fn compare(has_indexes: bool) {
         "only {equal_percent:.2} % have PostgreSQL's result; Duet refused: {:#?}",
         report.refused
     );
+}
+
+/// Values of many types: the columns of the table below, and literals.
+const VALUES: &str = "i n t b d z v u j y a e NULL 'x' ROW(1,2)";
+const OPERATORS: &str = "+ - * / % || & << = ~ LIKE AND @> -> &&";
+/// Other expressions with the two values `$1` and `$2`.
+const FORMS: [&str; 16] = [
+    "$1 BETWEEN $2 AND $2",
+    "$1 IN ($2, $2)",
+    "$1 IN (SELECT $2 FROM t)",
+    "$1 = ANY ($2)",
+    "($1)[$2]",
+    "(SELECT $1 FROM t UNION SELECT $2 FROM t LIMIT 1)",
+    "ARRAY[$1, $2]",
+    "CASE WHEN NOT $1 THEN -$2 END",
+    "CASE WHEN b THEN $1 ELSE $2 END",
+    "array_length($1, $2)",
+    "avg($1) FILTER (WHERE $2)",
+    "coalesce($1, $2)",
+    "generate_subscripts($1, $2)",
+    "nth_value($1, $2) OVER ()",
+    "substr($1, $2)",
+    "to_timestamp($1, $2)",
+];
+
+/// Most of these expressions are invalid, and the generator writes only valid ones.
+#[tokio::test]
+#[ignore = "full tier"]
+async fn no_error_for_values_of_wrong_types_is_internal_or_shows_the_engine() {
+    let cluster = Cluster::start(1).await;
+    let duet = Duet::new(&cluster, "d").await;
+    let setup = "CREATE TYPE mood AS ENUM ('a');
+        CREATE TABLE t (i INT, n NUMERIC, t TEXT, b BOOL, d DATE, z TIMESTAMPTZ, v INTERVAL,
+          u UUID, j JSONB, y BYTEA, a INT[], e mood);
+        INSERT INTO t VALUES (1, 1.5, 'a', true, now(), now(), '1 day', uuidv7(), '{}', 'a',
+          '{1}', 'a')";
+    let created = duet.run(setup, 0).await;
+    assert!(matches!(created, Outcome::Answer(_)), "{created:?}");
+    let operations = OPERATORS.split(' ').map(|op| format!("$1 {op} $2"));
+    let mut faults = Vec::new();
+    for form in operations.chain(FORMS.map(str::to_owned)) {
+        for first in VALUES.split(' ') {
+            for second in VALUES.split(' ') {
+                let expr = form.replace("$1", first).replace("$2", second);
+                let outcome = duet.run(&format!("SELECT {expr} FROM t"), 0).await;
+                if let Outcome::Refusal(error) = outcome
+                    && (error.is_internal || engine_name(&error.message).is_some())
+                {
+                    faults.push(format!("{expr}: {}", error.message));
+                }
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

@@ -61,7 +61,10 @@ struct Lists {
 
 impl Lists {
     fn unknown<T>(&self, given: &[ArrowType]) -> Result<T> {
-        let name = self.name.replace(SERIES, "generate_series");
+        let name = match self.name {
+            SERIES => "generate_series",
+            _ => "generate_subscripts",
+        };
         let given: Vec<String> = given.iter().map(type_name).collect();
         refuse!(
             UndefinedFunction,
@@ -75,6 +78,10 @@ impl ScalarUDFImpl for Lists {
     function_named!(self.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
+        let is_list = |of: &ArrowType| matches!(of, ArrowType::List(_) | ArrowType::Null);
+        if self.name == SUBSCRIPTS && !given.first().is_some_and(is_list) {
+            return self.unknown(given);
+        }
         if self.name != SERIES {
             return Ok(given.to_vec());
         }

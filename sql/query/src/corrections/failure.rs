@@ -167,10 +167,7 @@ fn describe(error: &DataFusionError, phase: Phase) -> Error {
             "out of memory: the query exceeds the memory limit of this user's queries; select \
              fewer columns or rows, or add LIMIT",
         ),
-        other => Error::new(
-            ErrorCode::InternalError,
-            messages::clean(&other.to_string()),
-        ),
+        other => messages::internal(&other.to_string()),
     };
     described.message = result_names::without_numbers(&described.message);
     described

@@ -1,7 +1,7 @@
 //! Gives errors of DataFusion the SQLSTATE and the text that PostgreSQL has for them.
 //!
 //! DataFusion has no codes for these errors, so this module recognises their texts. No other file
-//! may do that. A text that it does not know stays as it is.
+//! may do that. A text that it does not know only loses the names of DataFusion and Arrow.
 //!
 //! Only the beginning of a message decides what kind of error it is. The rest can contain names and
 //! values, in which a user can write anything.
@@ -15,6 +15,8 @@ use types::SqlState::{
     WrongObjectType,
 };
 use types::{Error, ErrorCode};
+
+use super::engine_names::{in_sql_terms, type_name};
 
 /// Beginnings of DataFusion's messages, and PostgreSQL's texts for them. The rest of such a message
 /// only helps developers of DataFusion.
@@ -119,6 +121,11 @@ const STARTS: &[(&str, SqlState, &str)] = &[
         SyntaxError,
         "subquery must return only one column",
     ),
+    (
+        "AvgAccumulator for (Null",
+        UndefinedFunction,
+        "function avg(unknown) is not unique",
+    ),
     ("Divide by zero error", DivisionByZero, "division by zero"),
     (
         "Overflow happened on: ",
@@ -130,29 +137,6 @@ const STARTS: &[(&str, SqlState, &str)] = &[
         DatetimeOverflow,
         "interval out of range",
     ),
-];
-
-/// The name of the type that DataFusion gives the difference of two timestamps.
-pub const DIFFERENCE: &str = "duration";
-
-/// Operators that DataFusion's messages contain between two types.
-const OPERATORS: [&str; 16] = [
-    "IS NOT DISTINCT FROM",
-    "IS DISTINCT FROM",
-    "||",
-    "<=",
-    ">=",
-    "!=",
-    "<>",
-    "=",
-    "<",
-    ">",
-    "+",
-    "-",
-    "*",
-    "/",
-    "%",
-    "AND",
 ];
 
 /// Beginnings of DataFusion's other messages, which keep their text, by their states.
@@ -201,6 +185,9 @@ const OF_ARGUMENTS: [&str; 5] = [
     "function '",
 ];
 
+/// Beginnings of the messages about operands that do not fit an operator.
+const OF_OPERANDS: [&str; 2] = ["Cannot get result type for ", "Cannot infer common "];
+
 /// Returns the error for a message of DataFusion or Arrow.
 pub fn error(code: ErrorCode, message: &str) -> Error {
     let message = clean(message);
@@ -210,13 +197,28 @@ pub fn error(code: ErrorCode, message: &str) -> Error {
     }
     let kept = KEPT.iter().find(|(_, starts)| has_start(&message, starts));
     let state = kept.map_or(SqlState::of(code), |(state, _)| *state);
-    state.error(code, message)
+    state.error(code, in_sql_terms(&message))
 }
 
 /// Returns the error for a message about something that DataFusion has not implemented.
 pub fn unsupported(message: &str) -> Error {
     let message = clean(message);
-    postgres(&message).unwrap_or_else(|| Unsupported.invalid(format!("not supported: {message}")))
+    let other = || Unsupported.invalid(format!("not supported: {}", in_sql_terms(&message)));
+    postgres(&message).unwrap_or_else(other)
+}
+
+/// Returns the error for a message that DataFusion takes for a bug. Some of these are mistakes in
+/// the statement.
+pub fn internal(message: &str) -> Error {
+    let message = clean(message);
+    let error = Error::new(ErrorCode::InternalError, in_sql_terms(&message));
+    match has_start(
+        &message,
+        &["Failed to coerce types ", "Unavailable default cast "],
+    ) {
+        true => TypeMismatch.invalid(error.message),
+        false => error,
+    }
 }
 
 /// Returns true if the error reports that two result columns have the same name, which SQL allows.
@@ -281,7 +283,8 @@ fn of_recursion(message: &str) -> Option<RecursiveColumn<'_>> {
     })
 }
 
-/// Removes the prefixes that DataFusion and Arrow add to their messages, and the backtrace.
+/// Removes the prefixes that DataFusion and Arrow add to their messages, the backtrace, and the
+/// request for a bug report.
 pub fn clean(message: &str) -> String {
     const PREFIXES: [&str; 12] = [
         "Error during planning: ",
@@ -297,11 +300,9 @@ pub fn clean(message: &str) -> String {
         "Optimizer rule 'simplify_expressions' failed",
         "Internal error: ",
     ];
-    let mut rest = message
-        .split("\n\nbacktrace:")
-        .next()
-        .unwrap_or(message)
-        .trim();
+    let ends = ["\n\nbacktrace:", ".\nThis issue was likely caused"];
+    let end = ends.iter().filter_map(|end| message.find(end)).min();
+    let mut rest = message[..end.unwrap_or(message.len())].trim();
     while let Some(shorter) = PREFIXES.iter().find_map(|prefix| rest.strip_prefix(prefix)) {
         rest = shorter.trim_start();
     }
@@ -363,22 +364,14 @@ fn missing_function(message: &str) -> Option<Error> {
 }
 
 fn missing_operator(message: &str) -> Option<Error> {
-    let operation = match message.strip_prefix("Cannot coerce arithmetic expression ") {
+    let rest = match message.strip_prefix("Cannot coerce arithmetic expression ") {
         Some(rest) => rest.strip_suffix(" to valid types")?,
-        None => {
-            let rest = message.strip_prefix("Cannot infer common ")?;
-            let (_, operation) = rest.split_once(" operation ")?;
-            operation
-        }
+        None if has_start(message, &OF_OPERANDS) => message.split_once(" operation ")?.1,
+        None => return None,
     };
-    let (operator, (left, right)) = OPERATORS.iter().find_map(|operator| {
-        let operands = operation.split_once(&format!(" {operator} "))?;
-        Some((operator, operands))
-    })?;
-    let (left, right) = (type_name(left), type_name(right));
-    Some(UndefinedFunction.invalid(format!(
-        "operator does not exist: {left} {operator} {right}"
-    )))
+    let rest = in_sql_terms(rest);
+    let operation = rest.split(": ").next().unwrap_or(&rest);
+    Some(UndefinedFunction.invalid(format!("operator does not exist: {operation}")))
 }
 
 fn missing_type(message: &str) -> Option<Error> {
@@ -499,12 +492,9 @@ fn misplaced(message: &str) -> Option<Error> {
         let name = name.trim_matches('"');
         return Some(WindowingError.invalid(format!("window \"{name}\" is already defined")));
     }
-    let operator = following(message, "Operator ", " is not yet supported").or_else(|| {
-        match following(message, "Binary operator '", "' is not supported")? {
-            "AtAt" => Some("@@"),
-            other => Some(other),
-        }
-    })?;
+    let operator = following(message, "Operator ", " is not yet supported")
+        .or_else(|| following(message, "Binary operator '", "' is not supported"))?;
+    let operator = in_sql_terms(operator);
     Some(Unsupported.invalid(format!("operator {operator} is not supported")))
 }
 
@@ -546,44 +536,6 @@ fn types(list: &str) -> Vec<&str> {
         found.push(last);
     }
     found
-}
-
-/// Returns PostgreSQL's name for a type in a message of DataFusion.
-fn type_name(arrow: &str) -> String {
-    if let Some(item) = arrow
-        .strip_prefix("List(")
-        .and_then(|item| item.strip_suffix(')'))
-    {
-        // The name does not depend on the number of dimensions.
-        return match item.starts_with("List(") {
-            true => type_name(item),
-            false => format!("{}[]", type_name(item)),
-        };
-    }
-    let name = arrow.split('(').next().unwrap_or(arrow);
-    match name {
-        "Boolean" => "boolean",
-        "Int8" | "Int16" => "smallint",
-        "Int32" => "integer",
-        "Int64" | "UInt64" => "bigint",
-        "Float32" => "real",
-        "Float64" => "double precision",
-        "Utf8" | "LargeUtf8" | "Utf8View" => "text",
-        "Binary" => "bytea",
-        "LargeBinary" => "enum",
-        "BinaryView" => "numeric",
-        "Date32" => "date",
-        "Time64" => "time without time zone",
-        "Timestamp" if arrow.contains("UTC") => "timestamp with time zone",
-        "Timestamp" => "timestamp without time zone",
-        "Interval" => "interval",
-        "Duration" => DIFFERENCE,
-        "Null" => "unknown",
-        name if name.starts_with("Decimal") => "numeric",
-        name if name.starts_with("Struct") => "record",
-        _ => arrow,
-    }
-    .to_owned()
 }
 
 #[cfg(test)]
@@ -680,7 +632,7 @@ mod tests {
             "The window w is not defined!",
             "UNION queries have different number of columns",
         ]) {
-            let message = format!("Invalid qualifier {}", name.trim_end());
+            let message = format!("Invalid qualifier \"{}\"", name.trim_end());
             let error = error(ErrorCode::InvalidSql, &message);
             assert_eq!(error, Error::new(ErrorCode::InvalidSql, message));
         }

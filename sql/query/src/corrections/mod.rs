@@ -3,6 +3,7 @@
 //! [`syntax`] rewrites statements before they are planned, and [`rewrite`] rewrites their plans.
 //! [`windows`] has the frames that DataFusion lacks. [`failure`] converts its errors.
 
+pub mod engine_names;
 pub mod failure;
 pub mod grouped_keys;
 pub mod incomplete_rows;

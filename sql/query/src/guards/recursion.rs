@@ -30,8 +30,8 @@ use sqlparser::ast;
 use types::{Error, ErrorCode};
 
 use super::work_tables::WorkTable;
-use crate::corrections::messages;
 use crate::corrections::rewrite::kept_types::{as_field, with_name_of};
+use crate::corrections::{engine_names, messages};
 use crate::limits::RECURSION_ROUNDS_MAX;
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
@@ -133,7 +133,7 @@ pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
     };
     let to = match (column.types.0.as_str(), column.types.1.as_str()) {
         ("unknown", "text") => ast::DataType::Text,
-        (messages::DIFFERENCE, _) => ast::DataType::Interval {
+        (engine_names::DIFFERENCE, _) => ast::DataType::Interval {
             fields: None,
             precision: None,
         },

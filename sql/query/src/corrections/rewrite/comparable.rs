@@ -174,7 +174,10 @@ pub fn check_operands(expr: &Expr, op: &str, item: &Expr, schema: &DFSchema) -> 
 pub fn check_texts(text: &Expr, op: &str, pattern: &Expr, schema: &DFSchema) -> Result<()> {
     for operand in [text, pattern] {
         match operand.field(schema) {
-            Ok(of) if kind(of.data_type()).is_some_and(|kind| kind != Kind::Text) => {
+            Ok(of)
+                if of.data_type().is_nested()
+                    || kind(of.data_type()).is_some_and(|kind| kind != Kind::Text) =>
+            {
                 return refuse!(
                     UndefinedFunction,
                     "operator does not exist: {} {op}",

@@ -140,7 +140,7 @@ use sql_functions::expr_types::ExprTypes;
 use sql_functions::numbers::arithmetic;
 use sql_functions::values::composites::has_row_type;
 use sql_functions::values::numerics::is_numeric;
-use sql_functions::{bounded, lenient, postgres};
+use sql_functions::{bounded, lenient, postgres, refuse};
 use types::ids::WallTimeUs;
 use types::value::DataType;
 
@@ -474,6 +474,14 @@ fn rewrite_concatenation(left: Expr, right: Expr, schema: &DFSchema) -> Result<T
         let left = operands::match_type(left, &of_right)?;
         let right = operands::match_type(right, &of_left)?;
         return Ok(Transformed::yes(same(left, right)));
+    }
+    // DataFusion would join the bytes in which NUMERIC and enum values are stored.
+    if let (Some(a), Some(b)) = (of_left.arrow(), of_right.arrow())
+        && a.is_binary()
+        && b.is_binary()
+    {
+        let (a, b) = (postgres::type_name(a), postgres::type_name(b));
+        return refuse!(UndefinedFunction, "operator does not exist: {a} || {b}");
     }
     let is_text = of_left.is_text() || of_right.is_text();
     let is_shown = |of: &Operand| of.is_flat() || of.is_bytes();

@@ -18,7 +18,7 @@ use crate::texts::{bytes, encoding, hash, patterns, quoting, text};
 use crate::times::extract::EXTRACT;
 use crate::times::{
     date_bin, dates, extract, interval_format, intervals, overlaps, parse_time, time_format,
-    time_tz,
+    time_tz, ulid_at,
 };
 use crate::{any_types, booleans, interruptible, json, send};
 
@@ -51,7 +51,7 @@ pub use crate::times::shift::shifted;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 23] = [
+const FUNCTIONS: [&[Function]; 24] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
@@ -69,6 +69,7 @@ const FUNCTIONS: [&[Function]; 23] = [
     dates::FUNCTIONS,
     date_bin::FUNCTIONS,
     time_tz::FUNCTIONS,
+    ulid_at::FUNCTIONS,
     extract::FUNCTIONS,
     time_format::FUNCTIONS,
     interval_format::FUNCTIONS,

@@ -15,3 +15,4 @@ pub mod shift;
 mod time_fields;
 pub mod time_format;
 pub mod time_tz;
+pub mod ulid_at;

@@ -45,11 +45,15 @@ fn run(
     }
     let statement = sql_syntax::parse(sql).expect(sql).remove(0);
     let plan = database.plan_on(state, who, &statement, &[], in_transaction);
-    let rows = match plan.expect(sql).answer {
-        Answer::Rows(rows) => rows.rows,
-        Answer::Done { returning, .. } => returning.expect(sql).rows,
-    };
+    let rows = rows_of(plan.expect(sql).answer);
     (rows, keys.load(Ordering::Relaxed))
+}
+
+fn rows_of(answer: Answer) -> Vec<Vec<Value>> {
+    match answer {
+        Answer::Rows(rows) => rows.rows,
+        Answer::Done { returning, .. } => returning.expect("has RETURNING").rows,
+    }
 }
 
 fn filled(line: &str, size: usize) -> String {
@@ -198,6 +202,44 @@ fn queries_of_one_name_read_no_other_accounts() {
         let (rows, keys) = run(&database, "root", sql, false);
         assert!(
             rows.len() == 1 && keys <= 50,
+            "{keys} keys for {rows:?}: {sql}"
+        );
+    }
+}
+
+#[test]
+fn a_condition_with_ulid_at_reads_a_range_of_keys() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE USER TABLE t (id TEXT PRIMARY KEY)",
+        "INSERT INTO t SELECT ulid_at(to_timestamp(i)) FROM generate_series(0, 499) i",
+    ]);
+    let (time, text) = (Value::DateTime(5_000_000), "1970-01-01 00:00:05Z");
+    for (sql, param) in [
+        ("SELECT id FROM t WHERE id < ulid_at($1)", time.clone()),
+        (
+            "SELECT id FROM t WHERE id < ulid_at($1)",
+            Value::Text(text.into()),
+        ),
+        (
+            "DELETE FROM t WHERE id < ulid_at($1) RETURNING id",
+            time.clone(),
+        ),
+        (
+            "DELETE FROM t WHERE id < ulid_at(now() - (now() - $1)) RETURNING id",
+            time,
+        ),
+    ] {
+        let keys = Arc::new(AtomicUsize::new(0));
+        let state = Arc::new(Counted(database.storage.snapshot(), Arc::clone(&keys)));
+        let statement = sql_syntax::parse(sql).expect(sql).remove(0);
+        let plan = database.plan_on(state, "root", &statement, &[param.into()], false);
+        let (rows, keys) = (
+            rows_of(plan.expect(sql).answer),
+            keys.load(Ordering::Relaxed),
+        );
+        assert!(
+            rows.len() == 5 && keys <= 50,
             "{keys} keys for {rows:?}: {sql}"
         );
     }

@@ -151,7 +151,7 @@ fn of_argument(function: &str, at: usize, args: &[Expr], schema: &DFSchema) -> O
         ("json_object" | "jsonb_object", _)
         | ("jsonb_insert" | "jsonb_set" | "jsonb_set_lax", 1) => array(DataType::Text),
         ("power", 0 | 1) => of_power(value(1 - at)?),
-        ("timezone", 1) => Some(DateTime),
+        ("timezone", 1) | ("ulid_at", 0) => Some(DateTime),
         ("date_bin", 0) | (SERIES, 2) => time().map(|_| Interval),
         ("age" | "date_bin" | SERIES, _) => time(),
         _ => None,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::datetime;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
@@ -37,6 +37,7 @@ impl ExprPlanner for IntervalSyntax {
         mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
+        type_null(&mut expr, schema);
         let of_interval = is_interval(&expr.left, schema) || is_interval(&expr.right, schema);
         let of_literal = is_text_literal(&expr.left) || is_text_literal(&expr.right);
         if of_interval && matches!(expr.op, BinaryOperator::Multiply | BinaryOperator::Divide) {
@@ -95,6 +96,11 @@ impl ExprPlanner for IntervalSyntax {
         if matches!(func.name(), "age" | postgres::SERIES) {
             type_times(func.name(), &mut args, schema);
         }
+        if let ("ulid_at", [time]) = (func.name(), args.as_mut_slice())
+            && (is_text_literal(time) || is_temporal(time, schema))
+        {
+            *time = cast(std::mem::take(time), DataType::DateTime);
+        }
         if func.name() == "date_bin" {
             type_bins(&mut args, schema);
         }
@@ -132,8 +138,7 @@ fn type_times(name: &str, args: &mut [Expr], schema: &DFSchema) {
     }
     let time = comparable::common_time(&types).unwrap_or(DataType::DateTime);
     for arg in args.iter_mut().take(2).filter(|arg| is_text_literal(arg)) {
-        let to = Arc::new(convert::field("", time, true));
-        *arg = Expr::Cast(Cast::new_from_field(Box::new(std::mem::take(arg)), to));
+        *arg = cast(std::mem::take(arg), time);
     }
 }
 
@@ -148,10 +153,35 @@ fn type_bins(args: &mut [Expr], schema: &DFSchema) {
         let to = if at == 0 { DataType::Interval } else { time };
         let is_time = at > 0 && matches!(given, ArrowType::Timestamp(..) | ArrowType::Date32);
         if is_time || given.is_null() || is_text_literal(arg) {
-            let to = Arc::new(convert::field("", to, true));
-            *arg = Expr::Cast(Cast::new_from_field(Box::new(std::mem::take(arg)), to));
+            *arg = cast(std::mem::take(arg), to);
         }
     }
+}
+
+fn cast(value: Expr, to: DataType) -> Expr {
+    let to = Arc::new(convert::field("", to, true));
+    Expr::Cast(Cast::new_from_field(Box::new(value), to))
+}
+
+/// Gives a NULL in arithmetic with a time or an interval the type that PostgreSQL chooses, as for a
+/// string literal.
+fn type_null(expr: &mut RawBinaryExpr, schema: &DFSchema) {
+    use DataType::{Date, DateTime, Double, Interval, Time, Timestamp};
+    let ((null @ Expr::Literal(ScalarValue::Null, _), other)
+    | (other, null @ Expr::Literal(ScalarValue::Null, _))) = (&mut expr.left, &mut expr.right)
+    else {
+        return;
+    };
+    let Ok(other) = other.field(schema) else {
+        return;
+    };
+    let to = match (&expr.op, convert::data_type(&other)) {
+        (BinaryOperator::Plus, DateTime | Interval | Time | Timestamp) => Interval,
+        (BinaryOperator::Minus, same @ (Date | DateTime | Interval | Time | Timestamp)) => same,
+        (BinaryOperator::Multiply | BinaryOperator::Divide, Interval) => Double,
+        _ => return,
+    };
+    *null = cast(std::mem::take(null), to);
 }
 
 /// Gives the parameter in `interval * $1` or `interval / $1` the type DOUBLE. The planner would

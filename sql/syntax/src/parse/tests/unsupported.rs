@@ -99,6 +99,10 @@ base types
   CREATE TYPE b (INPUT = f, OUTPUT = g)
 large objects
   ALTER LARGE OBJECT 1 OWNER TO root
+other types of pgvector
+  CREATE INDEX ON t USING hnsw ((e::halfvec(3072)) halfvec_cosine_ops)
+bit strings
+  CREATE INDEX ON t USING hnsw ((binary_quantize(e)::bit(3072)) bit_hamming_ops)
 operator classes
   CREATE OPERATOR CLASS c FOR TYPE INT USING btree AS OPERATOR 1 <
   CREATE INDEX i ON t USING gin (a gin_trgm_ops)

@@ -19,10 +19,11 @@ use types::copies::{Copied, remember};
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
-use self::values::{assigned, converted, first_row, is_true, message, query, takes_numbers};
+use self::values::{assigned, converted, first_row, is_true, query, takes_numbers};
 use self::variables::Variables;
 use super::context::Context;
 use super::draft::Plan;
+use super::raised::message;
 use super::rows::references::Enforcer;
 use super::rows::relayed;
 

@@ -130,6 +130,7 @@ impl Planner {
         };
         let planned = locking::plan(&context, statement).await;
         let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
+        let planned = planned.and_then(|plan| new_expressions::guard(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
         let planned = match planned {
             Ok(plan) => copies::follow(&context, statement, plan).await,

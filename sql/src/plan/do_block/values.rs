@@ -1,4 +1,4 @@
-//! Computes, converts and shows the values in a block.
+//! Computes and converts the values in a block.
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
@@ -9,11 +9,9 @@ use sql_syntax::parse;
 use sql_syntax::statement::Statement;
 use sqlparser::ast::{CastKind, CharacterLength, DataType, Expr, Query, SetExpr, Value as Literal};
 use types::SqlState;
-use types::cell::to_text;
 use types::schema::TextLength;
 use types::value::{DataType as CellType, Value};
 
-use crate::limits::RAISE_MAX_BYTES;
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 
@@ -93,29 +91,4 @@ pub(super) async fn converted(context: &Context<'_>, value: Value, to: &DataType
     let mut plan = Plan::nothing(Box::pin(answer).await?);
     let (mut row, _) = first_row(&mut plan).unwrap_or_default();
     Ok(row.pop().unwrap_or(Value::Null))
-}
-
-/// Returns the message of RAISE, of at most [`RAISE_MAX_BYTES`]. A `%` without a value stays.
-pub(super) fn message(format: &str, values: Vec<Value>) -> String {
-    let (mut letters, mut values) = (format.chars().peekable(), values.into_iter());
-    let mut text = String::new();
-    while text.len() < RAISE_MAX_BYTES
-        && let Some(letter) = letters.next()
-    {
-        let is_place = letter == '%' && letters.next_if_eq(&'%').is_none();
-        match is_place.then(|| values.next()).flatten() {
-            Some(value) => text.push_str(&shown(value)),
-            None => text.push(letter),
-        }
-    }
-    text[..text.floor_char_boundary(RAISE_MAX_BYTES)].to_owned()
-}
-
-fn shown(value: Value) -> String {
-    match value {
-        Value::Null => "<NULL>".to_owned(),
-        Value::Boolean(is_true) => String::from(if is_true { "t" } else { "f" }),
-        bytes @ Value::Bytes(_) => format!("\\x{}", to_text(&bytes)),
-        value => to_text(&cast(value.clone(), CellType::Text).unwrap_or(value)),
-    }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use sql_catalog::work;
 use sql_functions::time_zone::TimeZone;
 use sql_query::CompiledExpr;
-use sql_syntax::statement::DoStep;
+use sql_syntax::statement::{DoRaise, DoStep};
 use sqlparser::ast::Expr;
 use types::schema::Trigger;
 use types::value::Value;
@@ -18,6 +18,7 @@ use types::{Error, Result, SqlState};
 
 use super::RowWriter;
 use crate::plan::prepared::PreparedTrigger;
+use crate::plan::raised::message;
 
 /// The reason why rows are written.
 #[derive(Clone, Copy)]
@@ -177,11 +178,21 @@ impl Call<'_> {
                     chosen.extend(left);
                     chosen.sort_unstable();
                 }
+                DoStep::Raise(raise) => return Err(self.raised(raise, chosen[0])?),
                 // The parser accepts no other step than RETURN NEW.
                 _ => chosen.clear(),
             }
         }
         Ok(chosen)
+    }
+
+    /// Returns the error that RAISE gives for the row at this position.
+    fn raised(&self, raise: &DoRaise, at: usize) -> Result<Error> {
+        let mut values = Vec::with_capacity(raise.values.len());
+        for value in &raise.values {
+            values.extend(self.eval(&*self.compiled(value)?, &[at])?);
+        }
+        Ok(SqlState::RaiseException.failed(message(&raise.format, values)))
     }
 
     fn assign(&mut self, name: &str, value: &Expr, chosen: &[usize]) -> Result<()> {

@@ -58,7 +58,10 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateFunction) ->
         );
         return Err(invalid(message).into());
     }
-    draft.require(Feature::Triggers);
+    draft.require(match create.raises {
+        true => Feature::RaisingTriggers,
+        false => Feature::Triggers,
+    });
     draft.expect_unchanged(&found);
     draft.put(found.key.clone(), json(&namespace));
     let target = format!("{}.{name}", namespace.name);

@@ -1,7 +1,7 @@
 //! Parses the blocks of PL/pgSQL in DO and in the functions of triggers.
 //!
-//! Both have assignments, IF and RETURN. Only DO has variables, SQL statements, RAISE and
-//! EXCEPTION.
+//! Both have assignments, IF, RAISE EXCEPTION and RETURN. Only DO has variables, SQL statements,
+//! notices and handlers.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -40,7 +40,7 @@ pub(super) type ParseStatement = fn(&mut Tokens<'_>) -> Result<Statement>;
 /// Parses the body of a trigger's function.
 ///
 /// # Errors
-/// `INVALID_SQL` if it is invalid, or does more than assign to NEW.
+/// `INVALID_SQL` if it is invalid, or does more than assign to NEW and raise errors.
 pub fn function_body(code: &str) -> Result<DoBlock> {
     parse(code, None)
 }
@@ -244,9 +244,15 @@ impl BlockParser<'_> {
         Ok(Some(step))
     }
 
-    /// Parses RETURN NEW, or an assignment to a column of NEW.
+    /// Parses RETURN NEW, RAISE EXCEPTION, or an assignment to a column of NEW.
     fn step_of_function(&mut self) -> Result<DoStep> {
         let at = self.tokens.location();
+        if self.tokens.take_words(&["RAISE"]) {
+            return match self.raise()? {
+                Some(DoStep::Raise(raise)) if raise.is_error => Ok(DoStep::Raise(raise)),
+                _ => Err(not_in_function("RAISE of anything but an error's text", at)),
+            };
+        }
         if self.tokens.take_words(&["RETURN"]) {
             return match self.tokens.take_words(&["NEW"]) {
                 true => Ok(DoStep::Return),
@@ -306,7 +312,7 @@ impl BlockParser<'_> {
         let mut format = self.tokens.string("a message")?;
         let mut values = Vec::new();
         while self.tokens.take(&Token::Comma) {
-            values.push(self.tokens.expr()?);
+            values.push(self.raised_value()?);
         }
         // Releases have accepted any number of values for a notice.
         let places = format.replace("%%", "").matches('%').count();
@@ -325,7 +331,7 @@ impl BlockParser<'_> {
                 return Err(self.tokens.expected("="));
             }
             format.push_str("; %");
-            values.push(self.tokens.expr()?);
+            values.push(self.raised_value()?);
             has_option = self.tokens.take(&Token::Comma);
         }
         let raise = DoRaise {
@@ -334,6 +340,14 @@ impl BlockParser<'_> {
             values,
         };
         Ok((!matches!(level, Some("DEBUG" | "LOG"))).then_some(DoStep::Raise(raise)))
+    }
+
+    /// Parses a value of RAISE. In DO, releases have accepted any expression for a notice.
+    fn raised_value(&mut self) -> Result<Expr> {
+        match self.is_function() {
+            true => self.expr(),
+            false => self.tokens.expr(),
+        }
     }
 
     fn statement(&mut self, parse_statement: ParseStatement) -> Result<DoStep> {
@@ -426,13 +440,10 @@ impl BlockParser<'_> {
 
 /// Returns the error for a part of PL/pgSQL that the function of a trigger cannot have.
 fn not_in_function(what: &str, at: Location) -> Error {
-    let instead = match what {
-        "RAISE" => "use a CHECK constraint to refuse rows",
-        _ => "do the rest in the application, or in a consumer of ALTER TOPIC … ADD SOURCE",
-    };
     let message = format!(
         "not supported: {what} in the functions of triggers, which can only assign to columns of \
-         NEW, with IF, OLD, TG_OP and RETURN NEW; {instead}"
+         NEW and RAISE EXCEPTION, with IF, OLD, TG_OP and RETURN NEW; do the rest in the \
+         application, or in a consumer of ALTER TOPIC … ADD SOURCE"
     );
     unsupported(&message, at)
 }

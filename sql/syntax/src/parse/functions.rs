@@ -11,9 +11,9 @@ use super::column_sequences::calls;
 use super::no_effect::owner;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::names::QualifiedName;
-use crate::statement::{CreateFunction, DropFunction, OwnedKind, Statement};
+use crate::statement::{CreateFunction, DoStep, DropFunction, OwnedKind, Statement};
 
-/// Options that change nothing for a function that only assigns to NEW.
+/// Options that change nothing for the function of a trigger.
 const WITHOUT_EFFECT: [&[&str]; 10] = [
     &["CALLED", "ON", "NULL", "INPUT"],
     &["IMMUTABLE"],
@@ -30,7 +30,8 @@ const WITHOUT_EFFECT: [&[&str]; 10] = [
 pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statement> {
     let at = tokens.location();
     let (name, arguments) = signature(tokens)?;
-    if !arguments.is_empty() || !tokens.take_words(&["RETURNS", "TRIGGER"]) {
+    let has_result = arguments.is_empty() && tokens.take_words(&["RETURNS"]);
+    if !has_result || tokens.take_built_in(&["trigger"]).is_none() {
         return Err(other_function(at));
     }
     let (mut body, mut language, mut is_definer) = (None, None, false);
@@ -64,9 +65,11 @@ pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statem
                        option to get the user who writes the row";
         return Err(unsupported(message, at));
     }
+    let mut steps = block.all_steps().into_iter();
     Ok(Statement::CreateFunction(Box::new(CreateFunction {
         name,
         or_replace,
+        raises: steps.any(|step| matches!(step, DoStep::Raise(_))),
         body,
     })))
 }

@@ -51,12 +51,13 @@ impl DoBlock {
         })
     }
 
-    /// Returns the conditions and the assigned values in [`DoBlock::all_steps`].
+    /// Returns the conditions and the assigned or raised values in [`DoBlock::all_steps`].
     pub fn expressions(&self) -> Vec<&Expr> {
         let mut all = Vec::new();
         for step in self.all_steps() {
             match step {
                 DoStep::Assign(_, value) => all.push(&**value),
+                DoStep::Raise(raise) => all.extend(&raise.values),
                 DoStep::If(branches) => {
                     all.extend(branches.iter().filter_map(|of| of.condition.as_ref()));
                 }
@@ -67,7 +68,7 @@ impl DoBlock {
     }
 }
 
-/// A statement in a [`DoBlock`]. A function has only assignments, IF and RETURN.
+/// A statement in a [`DoBlock`]. A function has only assignments, IF, RAISE and RETURN.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DoStep {
     /// An SQL statement or another block.

@@ -11,6 +11,8 @@ pub struct CreateFunction {
     pub name: QualifiedName,
     /// True for OR REPLACE.
     pub or_replace: bool,
+    /// True if the block contains RAISE.
+    pub raises: bool,
     /// The block, which [`crate::parse::function_body`] accepts.
     pub body: String,
 }

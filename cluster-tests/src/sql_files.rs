@@ -1,6 +1,8 @@
 //! Runs SQL scripts on Duet and on PostgreSQL: the `.slt` files in `sql/tests`, and the examples in
 //! a Markdown page. Both servers must return the results that the script contains.
 
+mod quoting;
+
 use std::path::Path;
 
 use async_trait::async_trait;
@@ -24,6 +26,8 @@ pub struct Server {
     nodes: Vec<Config>,
     /// False if Duet must run all queries in DataFusion.
     is_direct: bool,
+    /// True if the built-in names in statements get quotes.
+    is_quoting: bool,
 }
 
 impl Server {
@@ -40,6 +44,7 @@ impl Server {
             schema: "NAMESPACE",
             nodes: nodes.collect(),
             is_direct: true,
+            is_quoting: false,
         }
     }
 
@@ -58,6 +63,16 @@ impl Server {
             schema: "SCHEMA",
             nodes: vec![server.config()],
             is_direct: true,
+            is_quoting: false,
+        }
+    }
+
+    /// Returns this server with quotes around the names of built-in types, functions, operator
+    /// classes and methods in all statements.
+    pub fn quoting(self) -> Server {
+        Server {
+            is_quoting: true,
+            ..self
         }
     }
 
@@ -79,9 +94,17 @@ impl Server {
             return vec![format!("{}: {create}: {error}", self.name)];
         }
         let mut runner = Runner::new(|| connect(&self.nodes, self, &schema));
+        if self.is_quoting {
+            runner.add_label("quoting");
+        }
         runner.with_column_validator(|actual, expected| actual.len() == expected.len());
         let mut failures = Vec::new();
-        for record in records {
+        for mut record in records {
+            if let Record::Statement { sql, .. } | Record::Query { sql, .. } = &mut record
+                && self.is_quoting
+            {
+                *sql = quoting::quoted(sql);
+            }
             if let Err(error) = runner.run_async(record).await {
                 let executor = if self.is_direct { "" } else { " (planned)" };
                 failures.push(format!("{}{executor}: {error}", self.name));

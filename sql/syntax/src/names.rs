@@ -2,6 +2,8 @@
 
 use sqlparser::ast::{Function, Ident, ObjectName, ObjectNamePart, TableAlias, TableFactor};
 use types::limits::NAME_MAX_BYTES;
+use types::opaque::vector;
+use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::unsupported;
@@ -51,6 +53,17 @@ pub const RECORD_FUNCTIONS: [&str; 8] = [
     "jsonb_to_record",
     "jsonb_to_recordset",
 ];
+
+/// Names of PostgreSQL's types that casts accept, besides those of [`DataType`].
+const OTHER_TYPES: [&str; 8] = [
+    "bpchar", "char", "decimal", "float", "jsonpath", "name", "oid", "xid",
+];
+
+/// Returns true for a name that means a built-in type if it has no namespace.
+pub fn is_built_in_type(name: &str) -> bool {
+    let is_known = DataType::by_name(&name.to_ascii_uppercase()).is_some();
+    (is_known && name != vector::NAME) || OTHER_TYPES.contains(&name)
+}
 
 /// Returns the error for a type that does not exist.
 pub fn no_type(name: &str) -> Error {

@@ -19,10 +19,14 @@ async fn check(nodes: usize, is_sampled: bool, scripts: Vec<(String, String)>) {
     };
     let mut servers = vec![Server::duet(&cluster), Server::postgres(&postgres)];
     servers.extend(planning.as_ref().map(Server::without_direct_executor));
+    run(&servers, &scripts).await;
+}
+
+async fn run(servers: &[Server], scripts: &[(String, String)]) {
     let mut failures = Vec::new();
-    for (name, script) in &scripts {
+    for (name, script) in scripts {
         let started = Instant::now();
-        for server in &servers {
+        for server in servers {
             failures.extend(server.run(name, script).await);
         }
         println!("{name} took {:?}", started.elapsed());
@@ -48,21 +52,51 @@ macro_rules! parts {
                 check_part(stringify!($name)).await;
             }
         )+
+
+        mod with_quoted_names {
+            $(
+                #[tokio::test]
+                #[ignore = "runs all files again; the gate has a sample"]
+                async fn $name() {
+                    super::check_quoted(&super::files_of(stringify!($name))).await;
+                }
+            )+
+        }
     };
 }
 
 parts!(part_1, part_2, part_3, part_4, part_5, part_6);
 
-/// Runs the files that belong to one of [`PARTS`].
-async fn check_part(name: &str) {
+/// Returns the files that belong to one of [`PARTS`].
+fn files_of(name: &str) -> Vec<(String, String)> {
     let files = read(&repository().join("sql/tests")).into_iter();
     let dealt = files.zip(PARTS.iter().cycle());
     let own = dealt.filter_map(|(file, part)| (*part == name).then_some(file));
     let scripts: Vec<(String, String)> = own.collect();
     assert!(!scripts.is_empty(), "there are no files");
+    scripts
+}
+
+async fn check_part(name: &str) {
     // In the gate, one part checks that forwarded statements have the same results.
     let nodes = if name == PARTS[0] { 3 } else { size::nodes() };
-    check(nodes, name == PARTS[1], scripts).await;
+    check(nodes, name == PARTS[1], files_of(name)).await;
+}
+
+/// Runs scripts with quotes around their built-in names. PostgreSQL shows that these are valid.
+async fn check_quoted(scripts: &[(String, String)]) {
+    let (cluster, postgres) = tokio::join!(Cluster::start(1), Postgres::start());
+    let servers = [Server::duet(&cluster), Server::postgres(&postgres)];
+    run(&servers.map(Server::quoting), scripts).await;
+}
+
+#[tokio::test]
+async fn a_sample_has_the_same_results_with_quoted_names() {
+    let mut files = read(&repository().join("sql/tests"));
+    files.retain(|(name, _)| name == "vectors.slt");
+    assert_eq!(files.len(), 1);
+    let cluster = Cluster::start(1).await;
+    run(&[Server::duet(&cluster).quoting()], &files).await;
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.

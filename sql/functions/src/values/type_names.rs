@@ -8,7 +8,7 @@ use datafusion::logical_expr::planner::TypePlanner;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::temporary::PG_TEMP;
 use sql_catalog::user_types::{UserTypes, used_types};
-use sql_syntax::names::{QualifiedName, last_part};
+use sql_syntax::names::{NOT_RESERVED, QualifiedName, last_part};
 use sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
@@ -368,7 +368,7 @@ impl TypePlanner for TypeNames {
                     }
                     other => match DataType::by_name(&other.to_ascii_uppercase()) {
                         Some(data_type) => data_type,
-                        None => return self.user_type(name),
+                        None => return Ok(self.user_type(name)?.or_else(|| not_reserved(name))),
                     },
                 }
             }
@@ -376,6 +376,14 @@ impl TypePlanner for TypeNames {
         };
         Ok(Some(Arc::new(convert::field("", data_type, true))))
     }
+}
+
+/// Returns the built-in type with a name from [`NOT_RESERVED`]. The parser keeps its quotes.
+fn not_reserved(name: &ObjectName) -> Option<FieldRef> {
+    let name = QualifiedName::of(name).filter(|of| of.namespace.is_none())?;
+    let name = NOT_RESERVED.iter().find(|known| **known == name.name)?;
+    let data_type = DataType::by_name(&name.to_ascii_uppercase())?;
+    Some(Arc::new(convert::field("", data_type, true)))
 }
 
 /// Returns true for `VECTOR`, `VECTOR(n)` and `EMBEDDING(n)`.

@@ -7,25 +7,12 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use sql_syntax::names::{NOT_RESERVED, QualifiedName, last_part};
+use sql_syntax::names::{NOT_RESERVED, QualifiedName, is_built_in_type, last_part};
 use sql_syntax::parse;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit};
-use types::opaque::vector;
 use types::schema::{DefaultExpr, Route, Table};
 use types::user_type::UserType;
-use types::value::DataType;
-
-/// Names of PostgreSQL's types that casts accept, besides those of [`DataType`].
-const BUILT_IN: [&str; 8] = [
-    "bpchar", "char", "decimal", "float", "jsonpath", "name", "oid", "xid",
-];
-
-/// Returns true for a name that means a built-in type if it has no namespace.
-pub(super) fn is_built_in(name: &str) -> bool {
-    let is_known = DataType::by_name(&name.to_ascii_uppercase()).is_some();
-    (is_known && name != vector::NAME) || BUILT_IN.contains(&name)
-}
 
 /// Returns the name of the user-defined type in a cast. Returns `None` for a built-in type.
 pub(in crate::plan) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
@@ -45,7 +32,8 @@ pub(in crate::plan) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
         SqlType::Custom(name, arguments) if arguments.is_empty() => {
             QualifiedName::of(name).filter(|of| {
                 let is_of_user = of.namespace.as_deref().is_some_and(|of| of != "pg_catalog");
-                !is_built_in(&of.name) || (is_of_user && NOT_RESERVED.contains(&of.name.as_str()))
+                !is_built_in_type(&of.name)
+                    || (is_of_user && NOT_RESERVED.contains(&of.name.as_str()))
             })
         }
         _ => None,

@@ -11,7 +11,7 @@ use sql_catalog::unexpected::Reason;
 use sql_functions::postgres::quote_ident;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts::TypeNames;
-use sql_syntax::names::{self, NOT_RESERVED, QualifiedName, check_new_dotted};
+use sql_syntax::names::{self, NOT_RESERVED, QualifiedName, check_new_dotted, is_built_in_type};
 use sql_syntax::visitors::{visit_expressions, visit_expressions_mut};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType as SqlType, Expr, Ident, ObjectNamePart, Query, TypedString,
@@ -24,7 +24,7 @@ use types::user_type::{TypeRecord, UserType};
 use types::value::{DataType, ElementType};
 use types::{Error, SqlState};
 
-use super::type_texts::{calls_to_tsvector, cast_type, is_built_in, named_types};
+use super::type_texts::{calls_to_tsvector, cast_type, named_types};
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, json, touch};
 
@@ -120,13 +120,13 @@ fn add_namespace(context: &Context<'_>, of: &mut SqlType, home: Option<&str>) ->
     };
     let written = QualifiedName::of(name);
     // Of the built-in types, a cast lets a user's type hide only REGCONFIG.
-    let is_free = |name: &str| !is_built_in(name) || name == "regconfig";
+    let is_free = |name: &str| !is_built_in_type(name) || name == "regconfig";
     let Some(written) = written.filter(|of| of.namespace.is_none() && is_free(&of.name)) else {
         return Ok(());
     };
     if let Some(found) = find_selected(context, &written)? {
         let namespace = found.record.definition.namespace();
-        if home != Some(namespace) || is_built_in(&written.name) {
+        if home != Some(namespace) || is_built_in_type(&written.name) {
             let ident = match quote_ident(namespace) == namespace {
                 true => Ident::new(namespace),
                 false => Ident::with_quote('"', namespace),
@@ -155,7 +155,7 @@ pub(super) fn check_new_type(
     let namespace = context.writable_namespace(context.session.namespace_of(name)?)?;
     let (catalog, read) = (context.catalog(), context.snapshot());
     let exists = || catalog.user_type(read, &namespace.record.name, &name.name);
-    let is_reserved = is_built_in(&name.name) && !NOT_RESERVED.contains(&name.name.as_str());
+    let is_reserved = is_built_in_type(&name.name) && !NOT_RESERVED.contains(&name.name.as_str());
     if is_reserved || exists()?.is_some() {
         return Err(SqlState::DuplicateObject
             .failed(format!("type \"{}\" already exists", name.name))

@@ -11,7 +11,7 @@ use types::{Result, SqlState};
 use super::clauses::collation;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::array_names;
-use crate::names::{NOT_RESERVED, QualifiedName};
+use crate::names::{self, NOT_RESERVED, QualifiedName};
 use crate::unsupported;
 
 /// The precisions n for which FLOAT(n) is a DOUBLE, as in PostgreSQL. With a smaller n it is a
@@ -165,7 +165,13 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     if is_qualified && !tokens.take(&Token::Period) {
         tokens.step_back();
     }
+    let is_of_user = tokens.peek_quoted().is_some_and(may_be_of_user);
     let word = tokens.name_or_string_any("a type")?.to_ascii_uppercase();
+    if is_of_user && !is_qualified && !tokens.at(&Token::LParen) && !tokens.peek_words(&["VARYING"])
+    {
+        tokens.step_back();
+        return user_type(tokens);
+    }
     let data_type = match word.as_str() {
         "FLOAT" => return float(tokens),
         "VECTOR" if !tokens.at(&Token::Period) => return vector(tokens),
@@ -232,6 +238,12 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
         has_own_name: word == "JSON",
         ..data_type.into()
     })
+}
+
+/// Returns true if CREATE TYPE accepts this quoted name, such as `"Name"`, although it would be
+/// that of a built-in type without its quotes.
+fn may_be_of_user(name: &str) -> bool {
+    name == "character" || (name.contains(char::is_uppercase) && !names::is_built_in_type(name))
 }
 
 /// Returns the type for PostgreSQL's internal name of an array type, such as `_INT4`.

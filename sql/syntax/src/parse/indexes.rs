@@ -48,16 +48,10 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
         Some("gist") => &GIN_CLASSES[3..],
         Some(_) => &vector::CLASSES,
     };
-    let mut class = classes.first();
+    let mut class = classes.first().copied();
     let keys = tokens.parenthesized(|tokens| {
         let key = key(tokens)?;
-        if tokens.take_words(&["PUBLIC"]) {
-            tokens.expect(&Token::Period)?;
-        }
-        class = classes
-            .iter()
-            .find(|name| tokens.take_words(&[name]))
-            .or(class);
+        class = tokens.take_built_in(classes).or(class);
         Ok(key)
     })?;
     let included = match tokens.take_words(&["INCLUDE"]) {
@@ -78,19 +72,19 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
         // The fields are parsed in this order.
         nulls_not_distinct: nulls_not_distinct(tokens) && unique,
         stays_empty: stays_empty(tokens, method.is_some())?,
-        condition: index_condition(tokens, method.zip(class.copied()))?,
+        condition: index_condition(tokens, method.zip(class))?,
     })))
 }
 
 /// Parses USING. Returns the method unless the index is a BTREE.
 fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>> {
-    if !tokens.take_words(&["USING"]) || tokens.take_words(&["BTREE"]) {
+    if !tokens.take_words(&["USING"]) || tokens.take_built_in(&["btree"]).is_some() {
         return Ok(None);
     }
     let mut methods = ["hash", "brin", "gin", "gist"]
         .into_iter()
         .chain(vector::METHODS);
-    match methods.find(|method| !unique && tokens.take_words(&[method])) {
+    match methods.find(|method| !unique && tokens.take_built_in(&[*method]).is_some()) {
         // These also create a BTREE index, which supports everything that they support.
         Some("hash" | "brin") => Ok(None),
         None => Err(tokens.expected("BTREE or GIN")),
@@ -165,7 +159,7 @@ fn value(tokens: &mut Tokens<'_>) -> Result<IndexedValue> {
         },
     };
     let _always = collation(tokens)?;
-    let _always = BYTE_ORDER.iter().any(|name| tokens.take_words(&[name]));
+    let _always = tokens.take_built_in(&BYTE_ORDER);
     Ok(value)
 }
 

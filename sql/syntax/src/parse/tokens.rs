@@ -12,6 +12,7 @@ use types::{Error, ErrorCode, Result, SqlState};
 use super::dialect::BoundedDialect;
 use super::distances;
 use super::qualified_operators;
+use super::quoted_names::{self, is_named};
 use super::reserved::RESERVED;
 use super::row_fields::{enclosed_rows, plain_rows};
 use super::unicode;
@@ -55,6 +56,7 @@ impl<'a> Tokens<'a> {
             .tokenize_with_location()
             .map_err(of_tokenizer)?;
         edit(&mut tokens);
+        quoted_names::unquote(&mut tokens);
         let tokens = files::with_plain_names(plain_user_functions(empty_lists::filled(tokens)));
         let tokens = fetch::as_limit(json::operators(unicode::unescaped(lexical::corrected(
             tokens,
@@ -282,6 +284,26 @@ impl<'a> Tokens<'a> {
         Ok(name)
     }
 
+    /// Takes the name of a built-in object, such as an operator class, if it is one of `names`. It
+    /// can have quotes, and the schema of PostgreSQL or that of its extensions.
+    pub(super) fn take_built_in<'n>(&mut self, names: &[&'n str]) -> Option<&'n str> {
+        let token = |n: usize| &self.parser.peek_nth_token_ref(n).token;
+        let has_schema = *token(1) == Token::Period
+            && (is_named(token(0), "pg_catalog") || is_named(token(0), "public"));
+        let at = if has_schema { 2 } else { 0 };
+        let found = names.iter().find(|name| is_named(token(at), name))?;
+        (0..=at).for_each(|_| self.parser.advance_token());
+        Some(*found)
+    }
+
+    /// Returns the next name if it has quotes.
+    pub(super) fn peek_quoted(&self) -> Option<&str> {
+        match &self.parser.peek_token_ref().token {
+            Token::Word(word) if word.quote_style.is_some() => Some(&word.value),
+            _ => None,
+        }
+    }
+
     /// Returns true if names in parentheses are next, and not the definitions of columns.
     pub(super) fn at_names(&self) -> bool {
         let token = |n: usize| &self.parser.peek_nth_token_ref(n).token;
@@ -495,7 +517,13 @@ impl<'a> Tokens<'a> {
     /// Parses a type as in a cast.
     pub(super) fn data_type(&mut self) -> Result<DataType> {
         let parsed = self.parser.parse_data_type();
-        self.parsed(parsed)
+        let written = self.parsed(parsed)?;
+        // The tokens around the type have not shown that it is one, so it still has its quotes.
+        let (cast, dialect) = (format!("NULL::{written}"), BoundedDialect::new());
+        Ok(match Tokens::new(&cast, &dialect)?.expr() {
+            Ok(Expr::Cast { data_type, .. }) => data_type,
+            _ => written,
+        })
     }
 
     pub(super) fn select_item(&mut self) -> Result<SelectItem> {

@@ -8,6 +8,7 @@ mod constraints;
 mod domains;
 mod enum_types;
 mod indexes;
+mod new_expressions;
 mod recreate;
 mod row_ids;
 mod sequences;

@@ -1,0 +1,185 @@
+//! Removes the quotes around the names of built-in types, as in `x::"pg_catalog"."int4"`, so that
+//! all later code sees one spelling.
+//!
+//! As in PostgreSQL, only the name that a type has in `pg_type` can be quoted. `integer` is a
+//! keyword and `"Name"` has a capital, so in quotes they name types of users.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
+use types::opaque;
+
+use super::tokens::string_of;
+use crate::names::{NOT_RESERVED, RECORD_FUNCTIONS};
+
+const PG_CATALOG: &str = "pg_catalog";
+
+/// The names in `pg_type` of the types that are not in [`opaque::TYPES`]. `"char"` is missing,
+/// because it is another type than CHAR.
+const TYPES: [&str; 24] = [
+    "bool",
+    "bpchar",
+    "bytea",
+    "date",
+    "float4",
+    "float8",
+    "int2",
+    "int4",
+    "int8",
+    "interval",
+    "json",
+    "jsonb",
+    "jsonpath",
+    "name",
+    "numeric",
+    "oid",
+    "regclass",
+    "text",
+    "time",
+    "timestamp",
+    "timestamptz",
+    "uuid",
+    "varchar",
+    "xid",
+];
+
+/// The contents of a pair of parentheses.
+#[derive(Clone, Copy, PartialEq)]
+enum Within {
+    Cast,
+    /// The arguments of one of the [`RECORD_FUNCTIONS`].
+    RecordCall,
+    /// The columns after such a call, as in `AS r (id int4)`.
+    Columns,
+    Other,
+}
+
+/// Removes the quotes around `pg_catalog`, and around built-in types in expressions and queries.
+/// Returns true if nodes without [`types::Feature::NewExpressions`] may not know a spelling.
+pub(super) fn unquote(tokens: &mut [TokenWithSpan]) -> bool {
+    let is_relevant = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) if word.quote_style.is_some() => is_type(&word.value),
+        _ => false,
+    };
+    if !(tokens.iter()).any(|token| is_relevant(token) || is_named(&token.token, PG_CATALOG)) {
+        return false;
+    }
+    let code = tokens.iter_mut().map(|token| &mut token.token);
+    let mut code = Vec::from_iter(code.filter(|token| !matches!(token, Token::Whitespace(_))));
+    let mut is_new = false;
+    for at in places(&code) {
+        is_new |= unquote_type(&mut code[at..]);
+    }
+    for at in 0..code.len() {
+        if let [schema, Token::Period, name, ..] = &mut code[at..]
+            && is_named(schema, PG_CATALOG)
+        {
+            // The name is a symbol in `OPERATOR("pg_catalog".+)`.
+            is_new |= remove_quotes(schema) && !matches!(name, Token::Word(_));
+        }
+    }
+    is_new
+}
+
+/// Returns the positions at which the name of a type may begin.
+fn places(code: &[&mut Token]) -> Vec<usize> {
+    let token = |at: usize| code.get(at).map_or(&Token::EOF, |token| &**token);
+    let (mut places, mut open) = (Vec::new(), Vec::new());
+    let mut end_of_call = None;
+    for at in 0..code.len() {
+        let before = |distance: usize| token(at.wrapping_sub(distance));
+        let within = open.last().copied();
+        match token(at) {
+            Token::LParen => open.push(match before(1) {
+                name if is_keyword(name, Keyword::CAST) => Within::Cast,
+                name if RECORD_FUNCTIONS.iter().any(|of| is_named(name, of)) => Within::RecordCall,
+                // At most AS and an alias are between the call and its columns.
+                _ if end_of_call.take().is_some_and(|end| at - end <= 3) => Within::Columns,
+                _ => Within::Other,
+            }),
+            Token::RParen => {
+                end_of_call = (open.pop() == Some(Within::RecordCall)).then_some(at);
+            }
+            Token::Word(_) if *before(1) != Token::Period => {
+                let length = if *token(at + 1) == Token::Period {
+                    3
+                } else {
+                    1
+                };
+                let is_second = matches!(before(1), Token::Word(_))
+                    && matches!(before(2), Token::LParen | Token::Comma);
+                if *before(1) == Token::DoubleColon
+                    || (within == Some(Within::Cast) && is_keyword(before(1), Keyword::AS))
+                    || (within == Some(Within::Columns) && is_second)
+                    || string_of(token(at + length)).is_some()
+                {
+                    places.push(at);
+                }
+            }
+            _ => {}
+        }
+    }
+    places
+}
+
+/// Gives the type at the start of `code` its plain name, if it is built in. Returns the same as
+/// [`unquote`].
+fn unquote_type(code: &mut [&mut Token]) -> bool {
+    match code {
+        [schema, dot @ Token::Period, name, rest @ ..] => {
+            if !is_named(schema, PG_CATALOG) || !names_type(name) {
+                return false;
+            }
+            let had_quotes = remove_quotes(name);
+            let next = rest.first();
+            let goes_on = next.is_some_and(|of| **of == Token::LParen || string_of(of).is_some());
+            **schema = Token::Whitespace(Whitespace::Space);
+            **dot = Token::Whitespace(Whitespace::Space);
+            had_quotes || goes_on
+        }
+        // A type of a user can have such a name, so the planner decides.
+        [Token::Word(word), rest @ ..]
+            if NOT_RESERVED.contains(&word.value.as_str())
+                && rest.first().is_none_or(|next| string_of(next).is_none()) =>
+        {
+            word.quote_style.is_some()
+        }
+        [name, ..] => names_type(name) && remove_quotes(name),
+        [] => false,
+    }
+}
+
+fn is_type(name: &str) -> bool {
+    let is_opaque = || (opaque::TYPES.iter()).any(|of| of.sql.eq_ignore_ascii_case(name));
+    TYPES.contains(&name) || (is_opaque() && !name.contains(char::is_uppercase))
+}
+
+fn names_type(token: &Token) -> bool {
+    match token {
+        Token::Word(word) if word.quote_style.is_some() => is_type(&word.value),
+        Token::Word(word) => is_type(&word.value.to_ascii_lowercase()),
+        _ => false,
+    }
+}
+
+/// Returns true if a token is this name, with or without quotes. `name` is in lower case.
+pub(super) fn is_named(token: &Token, name: &str) -> bool {
+    match token {
+        Token::Word(word) if word.quote_style.is_some() => word.value == name,
+        Token::Word(word) => word.value.eq_ignore_ascii_case(name),
+        _ => false,
+    }
+}
+
+fn is_keyword(token: &Token, keyword: Keyword) -> bool {
+    matches!(token, Token::Word(word) if word.keyword == keyword)
+}
+
+/// Returns true if the word had quotes.
+fn remove_quotes(token: &mut Token) -> bool {
+    let plain = match token {
+        Token::Word(word) if word.quote_style.is_some() => Token::make_word(&word.value, None),
+        _ => return false,
+    };
+    *token = plain;
+    true
+}

@@ -165,6 +165,16 @@ fn nulls_that_a_filter_rejects_do_not_hold_back_other_rows() {
 }
 
 #[test]
+fn a_page_reads_a_large_materialized_query_at_most_twice() {
+    let database = tables();
+    let query = "WITH big AS MATERIALIZED (SELECT -g AS id FROM generate_series(-1, 200000) g) \
+                 SELECT id FROM p JOIN big USING (id) ORDER BY p.id DESC LIMIT 1";
+    assert_eq!(database.texts("root", query), ["1"]);
+    let plan = database.texts("root", &format!("EXPLAIN ANALYZE {query}"));
+    assert!(plan[0].contains("name=big, rows=400004"), "{}", plan[0]);
+}
+
+#[test]
 fn pages_without_an_order_fit_together() {
     let database = tables();
     for id in ["id", "id + 0"] {

@@ -52,7 +52,8 @@ fn queries_use_indexes_and_return_the_same_rows() {
         ("(b)", "ORDER BY b, id LIMIT 57", true),
         ("(b)", "ORDER BY b NULLS FIRST, id LIMIT 9", true),
         ("(b)", "ORDER BY b DESC, id DESC LIMIT 57", true),
-        ("(b)", "ORDER BY b DESC, id LIMIT 9", false),
+        ("(b)", "ORDER BY b DESC, id LIMIT 9", true),
+        ("(b)", "ORDER BY c, b, id LIMIT 9", false),
         ("(b)", "ORDER BY b, id", false),
         ("(b)", "WHERE b IS NOT NULL ORDER BY b, id LIMIT 9", true),
         (
@@ -119,6 +120,21 @@ fn queries_use_indexes_and_return_the_same_rows() {
         let plan = plan(&database, &query);
         assert_eq!(plan.contains("index=i,"), is_used, "{index}: {plan}");
     }
+}
+
+#[test]
+fn a_nan_with_any_bits_is_the_largest_number() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE TABLE f (id INT PRIMARY KEY, x FLOAT8)",
+    ]);
+    let nan = Value::Double(f64::from_bits(0xfff8_0000_0000_0001));
+    let insert = "INSERT INTO f VALUES (1, 1), (2, $1), (3, 'NaN')";
+    database.run_with("root", insert, &[nan]).unwrap();
+    let query = "SELECT id FROM f WHERE x > 0 ORDER BY x, id LIMIT 2";
+    assert_eq!(database.texts("root", query), ["1", "2"]);
+    database.ok("root", "CREATE INDEX ON f (x)");
+    assert_eq!(database.texts("root", query), ["1", "2"]);
 }
 
 #[test]

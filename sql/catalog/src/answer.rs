@@ -118,6 +118,18 @@ pub struct ResultColumn {
     pub char_length: Option<u32>,
     /// True if the values are the texts of rows, such as `(1,a)`, or of arrays of rows.
     pub is_record: bool,
+    /// The type that PostgreSQL has here, if only clients with `json_as_json = all` may see it.
+    pub exact: Option<ExactType>,
+}
+
+/// A type that earlier releases do not show: `json`, `record`, or an array of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExactType {
+    /// Its object id.
+    pub oid: u32,
+    /// The object ids of the types of a record's fields. That of a nested record, or of an array of
+    /// them, is followed by those of its own fields and by 0.
+    pub fields: Vec<u32>,
 }
 
 /// Object id of the type CHAR(n).
@@ -135,6 +147,7 @@ impl ResultColumn {
             enum_type: None,
             char_length: None,
             is_record: false,
+            exact: None,
         }
     }
 
@@ -145,6 +158,14 @@ impl ResultColumn {
             pg_type: length.map(|_| BPCHAR).or(self.pg_type),
             char_length: length,
             ..self
+        }
+    }
+
+    /// Returns `pg_type` and the types of a record's fields, or with `is_exact` those of `exact`.
+    pub fn shown_type(&self, is_exact: bool) -> (Option<u32>, Vec<u32>) {
+        match &self.exact {
+            Some(exact) if is_exact => (Some(exact.oid), exact.fields.clone()),
+            _ => (self.pg_type, Vec::new()),
         }
     }
 

@@ -49,10 +49,13 @@ pub const PASSED_RECORD: &str = "passed record";
 /// Value of [`TYPE_KEY`] for CHAR(n). The length follows in parentheses.
 const CHAR: &str = "Char";
 /// Metadata key for the flags of a table's column. Its value lists them as [`flags`] returns them,
-/// and [`JSON_FLAG`], separated by commas.
+/// and [`JSON_FLAG`] or [`EXACT_FLAG`], separated by commas.
 const FLAGS_KEY: &str = "duet.flags";
 /// The flag of a column that was declared as JSON instead of JSONB.
 const JSON_FLAG: &str = "json";
+/// The flag of other values that PostgreSQL knows as `json` or `json[]`, see
+/// [`ResultColumn::exact`].
+const EXACT_FLAG: &str = "exact";
 /// The time zone in the Arrow type of TIMESTAMP.
 const PLAIN_ZONE: &str = "+00:00";
 /// The time zone in the Arrow type of DATETIME. DataFusion treats it as equal to [`PLAIN_ZONE`].
@@ -202,16 +205,40 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 /// Returns the field with which queries read a table's column. Unlike [`column_field`], it also
 /// tells JSON from JSONB.
 pub fn stored_field(column: &Column, in_key: bool) -> Field {
-    let mut field = column_field(column, in_key);
-    if !column.has_own_name || column.data_type != DataType::Json {
-        return field;
+    let field = column_field(column, in_key);
+    match column.data_type {
+        DataType::Json if column.has_own_name => with_flag(field, JSON_FLAG),
+        _ if has_plain_json(column) => with_flag(field, EXACT_FLAG),
+        _ => field,
     }
+}
+
+/// Returns true if a column was declared as JSON, or as an array of it.
+pub fn has_plain_json(column: &Column) -> bool {
+    column.has_own_name && holds_json(column.data_type)
+}
+
+/// Returns true for JSON and for arrays of it.
+pub fn holds_json(data_type: DataType) -> bool {
+    match data_type {
+        DataType::Array(of) => of.innermost() == DataType::Json,
+        other => other == DataType::Json,
+    }
+}
+
+fn with_flag(field: Field, flag: &str) -> Field {
     let mut metadata = field.metadata().clone();
     let flags = metadata.get(FLAGS_KEY).map_or("", String::as_str);
-    let flags = format!("{flags},{JSON_FLAG}");
+    let flags = format!("{flags},{flag}");
     metadata.insert(FLAGS_KEY.to_owned(), flags);
-    field.set_metadata(metadata);
-    field
+    field.with_metadata(metadata)
+}
+
+/// Returns true if the metadata of a field says that PostgreSQL knows it as `json` or `json[]`.
+pub fn is_plain_json(field: &Field) -> bool {
+    let flags = field.metadata().get(FLAGS_KEY);
+    flags.is_some_and(|flags| flags.ends_with(JSON_FLAG) || flags.ends_with(EXACT_FLAG))
+        && holds_json(lists::data_type(field))
 }
 
 /// Returns true if the values of a field come unchanged from a column that was declared as JSON.
@@ -230,6 +257,9 @@ pub fn result_field(column: &ResultColumn) -> Field {
         (None, None) if column.is_record => {
             let tag = (TYPE_KEY.to_owned(), PASSED_RECORD.to_owned());
             field(&column.name, column.data_type, true).with_metadata(HashMap::from([tag]))
+        }
+        (None, None) if column.exact.is_some() => {
+            with_flag(field(&column.name, column.data_type, true), EXACT_FLAG)
         }
         (None, None) => field(&column.name, column.data_type, true),
     }

@@ -368,6 +368,7 @@ impl ExtendedQueryHandler for Handler {
         deallocate(client, &session, Some(name.to_owned()));
         let oids = message.type_oids.clone();
         let statement = StoredStatement::parse(client, &message, Preparer { oids }).await?;
+        session.cancel.check()?;
         let size = statement.as_ref().map_or(0, |new| new.statement.size());
         let counted = session.statements.add(name, ITEM_BYTES + size);
         counted.map_err(|error| errors::of(&error))?;

@@ -14,6 +14,7 @@
 
 mod arrays;
 mod calls;
+mod cancel;
 mod connection;
 mod copy;
 mod cursors;

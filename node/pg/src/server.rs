@@ -163,6 +163,7 @@ impl Server {
             };
             let is_cancel = matches!(message, PgWireFrontendMessage::CancelRequest(_));
             let is_sync = matches!(message, PgWireFrontendMessage::Sync(_));
+            let is_last = is_sync || matches!(message, PgWireFrontendMessage::Query(_));
             // After an error, the client's further messages are discarded up to Sync.
             let (waits_for_sync, is_copying) = match socket.state() {
                 PgWireConnectionState::CopyInProgress(is_extended) => (is_extended, true),
@@ -170,6 +171,7 @@ impl Server {
             };
             if let Some(session) = &session {
                 session.look_ahead(&message, socket.read_buffer());
+                session.cancel.listen().await;
             }
             let done = process_message(
                 message,
@@ -182,6 +184,11 @@ impl Server {
             );
             let done = done.await;
             let session = socket.session_extensions().get::<Session>();
+            if let Some(session) = &session
+                && (is_last || socket.read_buffer().is_empty())
+            {
+                session.cancel.forget();
+            }
             begin_next(socket, session.as_deref());
             if let Err(error) = done {
                 let is_fatal = is_starting || error.is_fatal();

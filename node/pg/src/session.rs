@@ -42,6 +42,7 @@ use types::{Error, ErrorCode, Result, SqlState};
 use wire::sql::OpenedTransaction;
 
 use super::calls::{Client, answer, call, sql_call};
+use super::cancel::Cancel;
 use super::errors;
 use super::listen::Listeners;
 use super::long_texts;
@@ -57,7 +58,7 @@ pub struct Session {
     /// The user, and the way to the services.
     pub client: Client,
     /// Tells when the client cancels the running statement.
-    cancel: Option<Arc<ConnectionHandle>>,
+    pub cancel: Cancel,
     /// The process id that the client knows for its connection.
     backend_pid: i32,
     /// True if the client has already sent Sync after the current Execute message.
@@ -93,7 +94,7 @@ impl Session {
         let memory = Memory::new(memory, &client.caller.user)?;
         Ok(Session {
             client,
-            cancel: None,
+            cancel: Cancel::default(),
             backend_pid: 0,
             is_followed_by_sync: AtomicBool::new(false),
             owes_bind: AtomicBool::new(false),
@@ -112,7 +113,7 @@ impl Session {
     pub fn of_connection(self, backend_pid: i32, cancel: Option<Arc<ConnectionHandle>>) -> Session {
         Session {
             backend_pid,
-            cancel,
+            cancel: Cancel::new(cancel),
             ..self
         }
     }
@@ -264,6 +265,7 @@ impl Session {
         sent: &Sent<'_>,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
+        self.cancel.check()?;
         if state.is_read_only() {
             self.check_reads(state, sent).await.map_err(of)?;
         }
@@ -279,9 +281,13 @@ impl Session {
         let result = tokio::select! {
             biased;
             result = self.request_timed(state, sent, params, !can_cancel) => result,
-            () = self.cancelled(), if can_cancel => return Err(PgWireError::QueryCanceled),
+            error = self.cancel.requested(), if can_cancel => return Err(error),
             () = self.consumer_gone(sent) => return Err(PgWireError::QueryCanceled),
         };
+        if !can_cancel {
+            // A request has come too late for the write, and must not hide its outcome.
+            self.cancel.forget();
+        }
         let mut result = result.map_err(of)?;
         state.locks.after(sent).await;
         let held = result.hold(&self.memory);
@@ -293,18 +299,16 @@ impl Session {
         Ok(outcome(result, sent.tag()))
     }
 
-    /// Waits until the client cancels the running statement.
-    async fn cancelled(&self) {
-        if let Some(handle) = &self.cancel
-            && handle.start_query().await.await.is_ok()
-        {
-            return;
+    /// Describes a statement. The client can cancel that.
+    pub async fn describe(&self, text: &str, params: &ChosenTypes) -> PgWireResult<Described> {
+        tokio::select! {
+            biased;
+            error = self.cancel.requested() => Err(error),
+            described = self.description(text, params) => self.cancel.check().and(described),
         }
-        std::future::pending::<()>().await;
     }
 
-    /// Describes a statement.
-    pub async fn describe(&self, text: &str, params: &ChosenTypes) -> PgWireResult<Described> {
+    async fn description(&self, text: &str, params: &ChosenTypes) -> PgWireResult<Described> {
         let sent = self.parse(text).await?;
         let mut state = self.state.lock().await;
         state.check(Some(&sent))?;

@@ -68,7 +68,7 @@ fn about_database(read: &dyn Read, key: &[u8], value: &[u8]) -> Result<()> {
     } else if key == meta::disk_version() {
         value.len() == size_of::<u32>()
     } else if key == meta::json_as_json() {
-        matches!(versioned(value)?.1, b"on" | b"off")
+        matches!(versioned(value)?.1, b"on" | b"off" | b"all")
     } else if key == meta::user_statements() {
         matches!(versioned(value)?.1, b"any" | b"log" | b"listed")
     } else if key.starts_with(&meta::allowed_statement("")) {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::TimeZone;
-use sql::settings::{DEFAULT_ISOLATION, LOCK_TIMEOUT, timeout_ms};
-use sql::statement::Isolation;
+use sql::settings::{DEFAULT_ISOLATION, JSON_AS_JSON, LOCK_TIMEOUT, timeout_ms};
+use sql::statement::{Isolation, JsonAsJson};
 use types::Result;
 use types::sequence::TakenNumber;
 
@@ -57,6 +57,12 @@ impl ClientSession {
             .get(DEFAULT_ISOLATION)
             .and_then(|name| Isolation::named(name));
         self.time_zone.is_some().then(|| chosen.unwrap_or_default())
+    }
+
+    /// Returns true with `json_as_json = all`, see [`sql::ResultColumn::exact`].
+    pub fn has_exact_types(&self) -> bool {
+        let chosen = self.settings.get(JSON_AS_JSON);
+        chosen.is_some_and(|value| value == JsonAsJson::All.name())
     }
 
     /// Returns the time zone of the session.

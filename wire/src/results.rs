@@ -87,6 +87,10 @@ pub struct SchemaField {
     /// Modifier of the type in PostgreSQL's protocol. For CHAR(n) it is n + 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pg_modifier: Option<i32>,
+    /// The types of the fields of a `record`. Only PostgreSQL clients can get this type.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(ignore)]
+    pub pg_fields: Vec<u32>,
 }
 
 /// Type of a column, as spelled in JSON.

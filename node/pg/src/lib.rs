@@ -31,6 +31,7 @@ mod numeric;
 mod parameters;
 mod prepared;
 mod process_ids;
+mod records;
 mod results;
 mod server;
 mod session;

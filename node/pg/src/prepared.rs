@@ -20,6 +20,7 @@ use sql::parse::{ParamUse, declared_params, param_uses};
 use sql::statement::SessionStatement;
 use tokio::sync::OnceCell;
 use types::trace::TraceParent;
+use types::value::DataType;
 use types::{Error, ErrorCode, limits};
 
 use super::named::check_zone;
@@ -324,11 +325,14 @@ impl Prepared {
 
 /// Returns the type of a parameter in a description.
 fn type_in(described: &Described, at: usize) -> Option<Type> {
-    let of = match described.oid_params.contains(&at) {
-        true => Type::OID,
-        false => values::pg_type(*described.params.get(at)?),
+    let has = |positions: &[usize]| positions.binary_search(&at).is_ok();
+    let of = match *described.params.get(at)? {
+        _ if has(&described.oid_params) => Type::OID,
+        DataType::Array(_) if has(&described.json_params) => Type::JSON_ARRAY,
+        _ if has(&described.json_params) => Type::JSON,
+        other => values::pg_type(other),
     };
-    match described.array_params.contains(&at) {
+    match has(&described.array_params) {
         true => arrays::array_of(&of),
         false => Some(of),
     }

@@ -22,6 +22,7 @@ use wire::results::{Cells, ResultSet, SchemaField};
 
 use super::errors;
 use super::memory::{Held, Memory};
+use super::records;
 use super::values::{self, ColumnType};
 
 /// The result of one statement.
@@ -53,6 +54,8 @@ struct Column {
     /// Object id and modifier of PostgreSQL's type, if they do not follow from `data_type`.
     pg_type: Option<u32>,
     pg_modifier: Option<i32>,
+    /// See [`ColumnType::fields`].
+    pg_fields: Vec<u32>,
 }
 
 impl From<SchemaField> for Column {
@@ -62,6 +65,7 @@ impl From<SchemaField> for Column {
             data_type: column.data_type.column_type(),
             pg_type: column.pg_type,
             pg_modifier: column.pg_modifier,
+            pg_fields: column.pg_fields,
         }
     }
 }
@@ -72,6 +76,7 @@ impl From<ResultColumn> for Column {
             data_type: column.data_type,
             pg_type: column.pg_type,
             pg_modifier: column.pg_modifier(),
+            pg_fields: Vec::new(),
             name: column.name,
         }
     }
@@ -253,6 +258,7 @@ impl ResultRows {
         Described {
             columns: Some(columns.clone().map(named).collect()),
             pg_types: columns.clone().map(|column| column.pg_type).collect(),
+            pg_fields: columns.clone().map(|of| of.pg_fields.clone()).collect(),
             pg_modifiers: columns.map(|column| column.pg_modifier).collect(),
             ..Described::default()
         }
@@ -319,8 +325,12 @@ impl ResultRows {
             }
             _ => return Err(errors::changed_result()),
         };
-        for of in &mut types {
+        for (of, column) in types.iter_mut().zip(&self.schema) {
             of.interval_style = self.interval_style;
+            // Each record names the types of its fields, so they may differ from the described ones.
+            if !column.pg_fields.is_empty() {
+                of.fields.clone_from(&column.pg_fields);
+            }
         }
         let names = self.schema.into_iter().map(|column| column.name);
         let fields = fields(names.zip(&types), format);
@@ -366,9 +376,12 @@ pub type Shape = Vec<(String, u32)>;
 pub fn shape(described: &Described) -> Shape {
     let names = described.columns.iter().flatten().map(|(name, _)| name);
     let types = column_types(described).into_iter().flatten();
-    // JSON can be sent as either type, so a prepared statement outlasts a change of `json_as_json`.
+    // These values can be sent as either type, so a prepared statement outlasts a change of
+    // `json_as_json`.
     let oid = |of: ColumnType| match (of.data_type, of.pg) {
         (DataType::Json, Type::JSON) => Type::JSONB.oid(),
+        (_, Type::JSON_ARRAY) => Type::JSONB_ARRAY.oid(),
+        (_, Type::RECORD | Type::RECORD_ARRAY) => Type::TEXT.oid(),
         (_, other) => other.oid(),
     };
     names.cloned().zip(types.map(oid)).collect()
@@ -380,7 +393,10 @@ fn column_types(described: &Described) -> Option<Vec<ColumnType>> {
     let types = columns.map(|(at, (_, data_type))| {
         let pg_type = described.pg_types.get(at).copied().flatten();
         let modifier = described.pg_modifiers.get(at).copied().flatten();
-        ColumnType::new(*data_type, pg_type).with_modifier(modifier)
+        ColumnType {
+            fields: described.pg_fields.get(at).cloned().unwrap_or_default(),
+            ..ColumnType::new(*data_type, pg_type).with_modifier(modifier)
+        }
     });
     Some(types.collect())
 }
@@ -393,12 +409,20 @@ fn encoded_row(row: Row, types: &[ColumnType], formats: &[FieldFormat]) -> Resul
             let cells: Vec<&RawValue> =
                 serde_json::from_str(row.get()).map_err(|error| unreadable(&error))?;
             for (cell, (of, format)) in cells.iter().zip(columns) {
-                values::push_field(&mut data, cell.get(), of, *format)?;
+                match cell.get() {
+                    cell if cell != "null" && records::is_binary(of, *format) => {
+                        records::push(&mut data, &values::value(cell, DataType::Text)?, of)?;
+                    }
+                    cell => values::push_field(&mut data, cell, of, *format)?,
+                }
             }
         }
         Row::Values(row) => {
             for (value, (of, format)) in row.into_iter().zip(columns) {
-                values::push_result(&mut data, value, of, *format)?;
+                match records::is_binary(of, *format) {
+                    true => records::push(&mut data, &value, of)?,
+                    false => values::push_result(&mut data, value, of, *format)?,
+                }
             }
         }
         Row::Shared(row) => return encoded_row(Arc::unwrap_or_clone(row), types, formats),

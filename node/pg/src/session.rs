@@ -266,6 +266,7 @@ impl Session {
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
         self.cancel.check()?;
+        self.check_json(state).map_err(of)?;
         if state.is_read_only() {
             self.check_reads(state, sent).await.map_err(of)?;
         }
@@ -341,6 +342,7 @@ impl Session {
         text: &str,
         params: &ChosenTypes,
     ) -> Result<Described> {
+        self.check_json(state)?;
         let mut request = DescribeRequest {
             sql: text.to_owned(),
             params: params.values.clone(),

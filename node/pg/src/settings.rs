@@ -7,7 +7,7 @@ use sql::settings::{
     DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, ROW_SECURITY, SETTINGS as FIXED,
     switch,
 };
-use sql::statement::Isolation;
+use sql::statement::{Isolation, JsonAsJson};
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::PG_SETTING_MAX_BYTES;
@@ -62,7 +62,8 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (DEFAULT_READ_ONLY, "on"),
     (INTERVAL_STYLE, ISO_8601),
     (INTERVAL_STYLE, VERBOSE),
-    (JSON_AS_JSON, "on"),
+    (JSON_AS_JSON, JsonAsJson::On.name()),
+    (JSON_AS_JSON, JsonAsJson::All.name()),
 ];
 
 /// The columns in the result of SHOW ALL.
@@ -174,6 +175,11 @@ impl Settings {
     /// Returns true if the client sees JSON columns as `json`.
     pub fn has_json_as_json(&self) -> bool {
         self.0.contains_key(JSON_AS_JSON)
+    }
+
+    /// Returns true with `json_as_json = all`.
+    pub fn has_exact_types(&self) -> bool {
+        self.0.get(JSON_AS_JSON).map(AsRef::as_ref) == Some(JsonAsJson::All.name())
     }
 
     /// Returns the settings that the client has set and not reset.

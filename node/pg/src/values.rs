@@ -57,6 +57,8 @@ pub struct ColumnType {
     pub modifier: i32,
     /// The format in which the client sees intervals.
     pub interval_style: IntervalStyle,
+    /// The types of a record's fields, see [`sql::answer::ExactType::fields`].
+    pub fields: Vec<u32>,
 }
 
 impl ColumnType {
@@ -76,6 +78,7 @@ impl ColumnType {
             pg,
             modifier: modifier(data_type),
             interval_style: IntervalStyle::default(),
+            fields: Vec::new(),
         }
     }
 

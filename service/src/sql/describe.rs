@@ -45,6 +45,9 @@ pub struct Described {
     /// Positions of the parameters that are object ids, or arrays of them.
     #[serde(default)]
     pub oid_params: Vec<usize>,
+    /// Positions of the parameters that the client sees as `json`, or as arrays of it.
+    #[serde(default)]
+    pub json_params: Vec<usize>,
     /// Positions of the parameters that have an enum type, with the object ids of the types.
     #[serde(default)]
     pub enum_params: Vec<(usize, u32)>,
@@ -58,6 +61,9 @@ pub struct Described {
     /// it.
     #[serde(default)]
     pub pg_modifiers: Vec<Option<i32>>,
+    /// For each column, the types of a record's fields, see [`sql::answer::ExactType::fields`].
+    #[serde(default)]
+    pub pg_fields: Vec<Vec<u32>>,
 }
 
 impl Described {
@@ -68,6 +74,7 @@ impl Described {
             columns: self.columns,
             pg_types: self.pg_types,
             pg_modifiers: self.pg_modifiers,
+            pg_fields: self.pg_fields,
             ..Described::default()
         }
     }
@@ -186,12 +193,19 @@ impl SqlService {
                 .collect()
         };
         let columns = || described.columns.iter().flatten();
+        let is_exact = call.session.has_exact_types();
+        let (pg_types, pg_fields) = columns().map(|of| of.shown_type(is_exact)).unzip();
         let described = Described {
             params: described.params,
             array_params: described.array_params,
             oid_params: described.oid_params,
             enum_params: described.enum_params,
-            pg_types: columns().map(|column| column.pg_type).collect(),
+            json_params: match is_exact {
+                true => described.json_params,
+                false => Vec::new(),
+            },
+            pg_types,
+            pg_fields,
             pg_modifiers: columns().map(ResultColumn::pg_modifier).collect(),
             columns: described.columns.map(names_and_types),
         };

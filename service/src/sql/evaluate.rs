@@ -11,7 +11,7 @@ use storage::Snapshot;
 use types::limits::{RESULT_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::schema::Role;
 use types::value::Value;
-use types::{Error, ErrorCode, Feature, Result};
+use types::{Error, ErrorCode, ErrorReason, Feature, Result};
 use wire::results::{Cells, ResultSet};
 
 use super::parser::Texts;
@@ -52,6 +52,15 @@ impl SqlService {
     /// Returns true if every member knows parameters that carry their type.
     pub fn carries_types(&self) -> bool {
         self.consensus.raft().supports(Feature::TypedParameters)
+    }
+
+    /// Returns `CONFLICT` if a member does not know the feature yet. `subject` names its use.
+    pub fn require(&self, feature: Feature, subject: &str) -> Result<()> {
+        if self.consensus.raft().supports(feature) {
+            return Ok(());
+        }
+        let message = format!("{subject} cannot be used yet; upgrade all nodes first");
+        Err(Error::new(ErrorCode::Conflict, message).because(ErrorReason::UpgradePending))
     }
 
     /// Parses a text, or returns its statements from the cache. Waits until the user has memory
@@ -151,14 +160,21 @@ impl Evaluation<'_> {
         let (state, session) = (Arc::clone(&self.state), self.session);
         let plan = session.plan(state, statement, self.params, self.in_transaction);
         let mut plan = plan.await?;
+        let exact = match &plan.answer {
+            Answer::Rows(rows)
+            | Answer::Done {
+                returning: Some(rows),
+                ..
+            } if session.has_exact_types => rows.columns.clone(),
+            _ => Vec::new(),
+        };
         if self.as_values
             && let Answer::Rows(rows) = &mut plan.answer
             && are_few(rows)
         {
-            return Ok(Evaluated {
-                result: render::values(std::mem::take(rows)),
-                plan,
-            });
+            let mut result = render::values(std::mem::take(rows));
+            render::make_exact(&mut result, &exact);
+            return Ok(Evaluated { plan, result });
         }
         let user;
         let acting_as = match statement {
@@ -174,6 +190,7 @@ impl Evaluation<'_> {
             acting_as,
             self.room,
         )?;
+        render::make_exact(&mut result, &exact);
         result.copies = std::mem::take(&mut plan.copies);
         // Keep the arguments of functions for advisory locks, which are called later.
         if !matches!(statement, Statement::AdvisoryLocks(_)) {

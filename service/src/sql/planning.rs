@@ -164,6 +164,7 @@ impl Planning {
             traceparent: call.traceparent.clone(),
             claims: caller.claims.clone(),
             time_zone: call.session.zone()?,
+            has_exact_types: call.session.has_exact_types(),
             backend_pid: call.session.backend_pid,
             search_path: without_duplicates(schemas),
             settings: Arc::clone(&call.session.settings),
@@ -195,6 +196,8 @@ pub struct StatementSession {
     script: Option<String>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
+    /// See [`crate::session::ClientSession::has_exact_types`].
+    pub has_exact_types: bool,
     planner: Arc<Planner>,
     relay: Relay,
     metrics: Arc<Metrics>,

@@ -55,6 +55,7 @@ use crate::corrections::syntax::{params, result_names};
 use crate::direct::kept::Kept;
 use crate::direct::program::Program;
 use crate::limits::{QUERY_MERGE_BYTES, RESULT_ROWS_MAX};
+use crate::select::exact_types;
 use crate::select::param_type::Described;
 use crate::tables::join_lookups::LookUpJoins;
 use crate::writes::with_tables::WithTables;
@@ -350,7 +351,9 @@ impl std::fmt::Debug for QueryEngine {
 /// Returns the columns of a plan's result, with the planner's names.
 pub(super) fn plan_columns(plan: &LogicalPlan) -> Vec<ResultColumn> {
     let fields = plan.schema().fields().iter();
-    fields.map(column_of).collect()
+    let mut columns: Vec<ResultColumn> = fields.map(column_of).collect();
+    exact_types::add(&mut columns, plan);
+    columns
 }
 
 /// Returns the column of a result that has the values of this field.

@@ -9,7 +9,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::permissions;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
-use sql_functions::values::enums;
+use sql_functions::values::{convert, enums};
 use sql_query::params::{self, position};
 use sql_query::{Joined, WithTables};
 use sql_syntax::names::QualifiedName;
@@ -43,6 +43,8 @@ pub struct Description {
     pub array_params: Vec<usize>,
     /// Positions of the parameters that are object ids, or arrays of them. Their type is BIGINT.
     pub oid_params: Vec<usize>,
+    /// Positions of the parameters that PostgreSQL knows as `json`, or as arrays of it.
+    pub json_params: Vec<usize>,
     /// Positions of the parameters that have an enum type, with the object ids of the types.
     pub enum_params: Vec<(usize, u32)>,
     /// The columns of the result. `None` if the statement returns no rows.
@@ -144,6 +146,7 @@ impl Planner {
                     types: written.params.into_iter().map(Some).collect(),
                     arrays: written.array_params.into_iter().collect(),
                     oids: written.oid_params.into_iter().collect(),
+                    jsons: written.json_params.into_iter().collect(),
                     enums: written.enum_params.into_iter().collect(),
                     ..Params::default()
                 };
@@ -398,11 +401,14 @@ struct Params {
     arrays: BTreeSet<usize>,
     /// Positions of the parameters that are object ids.
     oids: BTreeSet<usize>,
+    /// Positions of the parameters that are `json`, and not `jsonb`.
+    jsons: BTreeSet<usize>,
     /// Positions of the parameters that have an enum type, with the object ids of the types.
     enums: BTreeMap<usize, u32>,
-    /// The parameters that are assigned to columns, with the types of these columns and the object
-    /// ids of enum types. As in PostgreSQL, they apply only if no other expression gives a type.
-    assigned: Vec<(usize, DataType, Option<u32>)>,
+    /// The parameters that are assigned to columns, with the types of these columns, the object ids
+    /// of enum types, and true for `json`. As in PostgreSQL, they apply only if no other expression
+    /// gives a type.
+    assigned: Vec<(usize, DataType, Option<u32>, bool)>,
 }
 
 impl Params {
@@ -425,14 +431,18 @@ impl Params {
             return false;
         };
         let id = enums::id_of(column).filter(|_| !column.is_enum_array());
+        let is_json = convert::has_plain_json(column);
         self.assigned
-            .push((at, column.data_type, id.map(enums::oid)));
+            .push((at, column.data_type, id.map(enums::oid), is_json));
         true
     }
 
     /// Gives the parameters that still have no type the type of their column.
     fn add_assigned(&mut self) {
-        for (at, data_type, enum_oid) in std::mem::take(&mut self.assigned) {
+        for (at, data_type, enum_oid, is_json) in std::mem::take(&mut self.assigned) {
+            if is_json && self.types.get(at).is_none_or(Option::is_none) {
+                self.jsons.insert(at);
+            }
             self.set(at, Some(data_type));
             if let Some(oid) = enum_oid.filter(|_| self.type_of(at) == data_type) {
                 self.enums.insert(at, oid);
@@ -449,6 +459,9 @@ impl Params {
             let is_known = self.types.get(at).is_some_and(Option::is_some);
             if !is_known && found.is_some_and(|found| found.is_oid) {
                 self.oids.insert(at);
+            }
+            if !is_known && found.is_some_and(|found| found.is_plain_json) {
+                self.jsons.insert(at);
             }
             if !is_known && found.is_some_and(|found| found.is_array) {
                 self.arrays.insert(at);
@@ -510,6 +523,7 @@ impl Params {
             params: positions.map(|at| self.type_of(at)).collect(),
             array_params: self.arrays.into_iter().collect(),
             oid_params: self.oids.into_iter().collect(),
+            json_params: self.jsons.into_iter().collect(),
             enum_params: self.enums.into_iter().collect(),
             columns,
         }

@@ -4,7 +4,7 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::versioned;
 use sql_catalog::failure::Result;
 use sql_functions::settings::{DEFAULT_ISOLATION, JSON_AS_JSON};
-use sql_syntax::statement::{Isolation, SessionDefault};
+use sql_syntax::statement::{Isolation, JsonAsJson, SessionDefault};
 use storage::Read;
 use storage::keys::meta;
 use types::Feature;
@@ -61,11 +61,14 @@ pub(super) fn set(context: &Context<'_>, default: SessionDefault) -> Result<Plan
             level.name(),
             "the isolation level",
         ),
-        SessionDefault::JsonAsJson(is_on) => (
+        SessionDefault::JsonAsJson(values) => (
             JSON_AS_JSON,
             meta::json_as_json(),
-            Feature::JsonAsJson,
-            if is_on { "on" } else { "off" },
+            match values {
+                JsonAsJson::Off | JsonAsJson::On => Feature::JsonAsJson,
+                JsonAsJson::All => Feature::JsonAsJsonAll,
+            },
+            values.name(),
             "json_as_json =",
         ),
     };

@@ -68,7 +68,30 @@ pub enum SessionDefault {
     /// `default_transaction_isolation`.
     Isolation(Isolation),
     /// `json_as_json`.
-    JsonAsJson(bool),
+    JsonAsJson(JsonAsJson),
+}
+
+/// The values that PostgreSQL clients see with the type `json` instead of `jsonb`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum JsonAsJson {
+    /// None.
+    #[default]
+    Off,
+    /// Those of columns that are declared as JSON.
+    On,
+    /// Also parameters and computed values. Rows have the type `record` instead of `text`.
+    All,
+}
+
+impl JsonAsJson {
+    /// Returns the value of the setting `json_as_json`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            JsonAsJson::Off => "off",
+            JsonAsJson::On => "on",
+            JsonAsJson::All => "all",
+        }
+    }
 }
 
 /// One statement.

@@ -1,9 +1,10 @@
 //! Chooses the type that a client sees for a JSON column. The catalog says `json`. Without the
 //! setting `json_as_json`, results say `jsonb`, because programs for earlier releases may decode
-//! only this type.
+//! only this type. The SQL service names the further types of `json_as_json = all`.
 
 use pgwire::api::Type;
 use service::sql::Described;
+use types::{Feature, Result};
 
 use super::Session;
 use crate::results::ResultRows;
@@ -20,6 +21,15 @@ pub(super) fn tell<'a>(state: &mut SessionState, types: impl Iterator<Item = &'a
 }
 
 impl Session {
+    /// Refuses `json_as_json = all` while the leader may be of a release that would ignore it.
+    pub(super) fn check_json(&self, state: &SessionState) -> Result<()> {
+        let is_all = state.chosen.settings.has_exact_types();
+        match is_all.then(|| self.client.admission.node()).flatten() {
+            Some(edge) => (edge.dispatcher.sql()).require(Feature::JsonAsJsonAll, "json_as_json = all"),
+            None => Ok(()),
+        }
+    }
+
     /// Returns a description with the types that the client is told.
     pub async fn for_client(&self, mut described: Described) -> Described {
         let mut state = self.state.lock().await;

@@ -99,8 +99,16 @@ pub fn schema(columns: &[ResultColumn]) -> Vec<SchemaField> {
         flags: column.flags.iter().map(|flag| (*flag).to_owned()).collect(),
         pg_type: column.pg_type,
         pg_modifier: column.pg_modifier(),
+        pg_fields: Vec::new(),
     };
     (0..).zip(columns).map(field).collect()
+}
+
+/// Gives the columns of a result their exact types, see [`ResultColumn::exact`].
+pub fn make_exact(result: &mut ResultSet, columns: &[ResultColumn]) {
+    for (field, column) in result.schema.iter_mut().flatten().zip(columns) {
+        (field.pg_type, field.pg_fields) = column.shown_type(true);
+    }
 }
 
 fn push_rows(out: &mut String, rows: &Rows, room: usize) -> Result<()> {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use sql_catalog::answer::ResultColumn;
+use sql_catalog::answer::{ExactType, ResultColumn};
 use types::schema::Column;
 use types::value::{DataType, ElementType};
 
@@ -80,6 +80,22 @@ pub fn of_column(column: &Column) -> Option<u32> {
         true => of(&convert::stored_field(column, false)),
         false => of_type(column.data_type),
     })
+}
+
+/// Returns [`ResultColumn::exact`] for a table's column.
+pub fn exact(column: &Column) -> Option<ExactType> {
+    convert::has_plain_json(column).then(|| plain_json(column.data_type))
+}
+
+/// Returns the type `json`, or `json[]` for an array.
+pub fn plain_json(data_type: DataType) -> ExactType {
+    ExactType {
+        oid: match data_type {
+            DataType::Array(_) => JSON_ARRAY,
+            _ => JSON,
+        },
+        fields: Vec::new(),
+    }
 }
 
 /// Returns true if a result column has the type `json`, and not `jsonb`.

@@ -31,18 +31,22 @@ impl ParamType {
             is_oid: false,
             enum_oid: None,
             is_array: false,
+            is_plain_json: false,
         }
     }
 
     fn of_field(field: &Field) -> ParamType {
+        let is_plain_json = convert::is_plain_json(field);
         if let Some(element) = lists::element_of(field) {
             return ParamType {
                 is_array: true,
+                is_plain_json,
                 ..ParamType::plain(element.into())
             };
         }
         ParamType {
             is_oid: wire_types::is_oid(field),
+            is_plain_json,
             enum_oid: enums::of(field).map(|of| enums::oid(of.id)),
             ..ParamType::plain(convert::data_type(field))
         }
@@ -61,7 +65,10 @@ impl ParamType {
             });
         }
         if let Some(field) = names.plan_type_field(to).ok()? {
-            return Some(ParamType::of_field(&field));
+            return Some(ParamType {
+                is_plain_json: *to == SqlType::JSON,
+                ..ParamType::of_field(&field)
+            });
         }
         let data_type = match to {
             SqlType::Numeric(_) | SqlType::Decimal(_) | SqlType::Dec(_) => DataType::Numeric(None),
@@ -143,6 +150,7 @@ impl QueryEngine {
             }
         }
         let row_counts = param_uses::row_counts(&named);
+        let of_json = param_uses::of_json_functions(&named);
         if types.iter().all(Option::is_some) {
             return Ok(types);
         }
@@ -155,7 +163,9 @@ impl QueryEngine {
         for (name, field) in fields {
             let at = params::number(&name)? - 1;
             if let Some(unknown @ None) = types.get_mut(at) {
-                *unknown = Some(ParamType::of_field(&field));
+                let mut found = ParamType::of_field(&field);
+                found.is_plain_json |= found.data_type == DataType::Json && of_json.contains(&at);
+                *unknown = Some(found);
             }
         }
         for at in row_counts {

@@ -146,6 +146,7 @@ fn columns(table: &Table, selected: &Selected<'_>) -> Vec<ResultColumn> {
             is_float: column.is_float,
             flags,
             pg_type: wire_types::of_column(column),
+            exact: wire_types::exact(column),
             enum_type: column.enum_type.clone(),
             ..ResultColumn::new(name, column.data_type)
         };

@@ -5,6 +5,7 @@
 
 pub mod conditions;
 mod describe;
+pub mod exact_types;
 pub mod explained;
 pub mod live;
 pub mod live_index;

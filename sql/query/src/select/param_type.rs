@@ -17,6 +17,8 @@ pub struct ParamType {
     pub enum_oid: Option<u32>,
     /// True if the parameter is an array of such values.
     pub is_array: bool,
+    /// True if PostgreSQL knows these values as `json`, and not as `jsonb`.
+    pub is_plain_json: bool,
 }
 
 /// The types of a query's parameters, for every user who may read its tables.

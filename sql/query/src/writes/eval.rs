@@ -400,6 +400,7 @@ impl QueryEngine {
         let compiled = self.physical(scope, &logical.expr);
         let mut compiled = compiled.map_err(|error| refusal(error, Phase::Planning))?;
         compiled.column.name = result_names::of_expr(expr);
+        compiled.column.exact = logical.exact;
         compiled.depends_on_session = logical.depends_on_session;
         compiled.has_relative_time = logical.has_relative_time;
         compiled.shows_instant = logical.shows_instant;
@@ -535,6 +536,7 @@ fn compile_simple(
     let column = ResultColumn {
         is_float: stored.is_some_and(|column| column.is_float),
         pg_type,
+        exact: stored.and_then(wire_types::exact),
         enum_type: stored.and_then(|column| column.enum_type.clone()),
         ..ResultColumn::new(result_names::of_expr(expr), data_type)
     };

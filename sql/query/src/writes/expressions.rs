@@ -12,6 +12,7 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::planner::PlannerContext;
+use sql_catalog::answer::ExactType;
 use sql_catalog::session::{Entropy, Param, Session};
 use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
@@ -36,6 +37,7 @@ use crate::corrections::rewrite::{
 use crate::corrections::syntax::whole_rows::EXCLUDED;
 use crate::corrections::syntax::{copies, idioms, params};
 use crate::guards::{expansion, results};
+use crate::select::exact_types;
 use crate::tables::stored_rows;
 
 /// Plans the expressions of a statement.
@@ -53,7 +55,7 @@ impl ExprPlanner<'_> {
         let mut bound = params::bind(expr, params)?;
         idioms::translate(&mut bound)?;
         let context = QueryContext::new(self.state, self.session, self.entropy, None);
-        let plan = || -> datafusion::common::Result<(Expr, bool)> {
+        let plan = || -> datafusion::common::Result<(Expr, bool, Option<ExactType>)> {
             let planner = sql_planner(&context);
             let expr = planner.sql_to_expr(bound, &scope.schema, &mut PlannerContext::new())?;
             let expr = relative_times::resolved(expr, &scope.schema, self.session.now)?;
@@ -61,6 +63,8 @@ impl ExprPlanner<'_> {
             let compile = |domain: &Domain| self.constraints(domain);
             let expr = rewrite::expr(expr.data, &scope.schema, &compile)?;
             expansion::check_copied([&expr])?;
+            // A constant no longer shows which function has made it.
+            let exact = exact_types::of_expr(&expr, &scope.schema);
             let simplify = SimplifyContext::builder()
                 .with_schema(Arc::new(scope.schema.clone()))
                 .with_config_options(Arc::clone(self.state.config_options()))
@@ -69,13 +73,14 @@ impl ExprPlanner<'_> {
             let expr = simplifier.coerce(expr, &scope.schema)?;
             let expr = implicit_times::expr(expr, &scope.schema)?;
             let expr = records::expr(simplifier.simplify(expr)?, &scope.schema)?;
-            Ok((expr, is_relative))
+            Ok((expr, is_relative, exact))
         };
-        let (expr, is_relative) = plan().map_err(|error| refusal(error, Phase::Planning))?;
+        let (expr, is_relative, exact) = plan().map_err(|error| refusal(error, Phase::Planning))?;
         let shows_instant = conversion::shows_instant(&expr, &scope.schema);
         Ok(Logical {
             shows_instant: shows_instant.map_err(|error| refusal(error, Phase::Planning))?,
             expr,
+            exact,
             has_relative_time: is_relative,
             depends_on_session: is_relative || context.depends_on_session(),
         })
@@ -137,6 +142,8 @@ pub fn physical(
 pub struct Logical {
     /// The DataFusion expression.
     pub expr: Expr,
+    /// See [`sql_catalog::answer::ResultColumn::exact`].
+    pub exact: Option<ExactType>,
     /// True if the value depends on the session or the time, or is random.
     pub depends_on_session: bool,
     /// True if it contains a literal such as `'today'`.

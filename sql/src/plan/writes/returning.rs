@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use sql_catalog::answer::{ResultColumn, Rows};
 use sql_catalog::failure::Result;
-use sql_functions::values::wire_types::of_column as column_pg_type;
+use sql_functions::values::wire_types;
 use sql_query::{CompiledExpr, JoinedColumns, Relation};
 use sql_syntax::names::fold;
 use sql_syntax::visitors::has_subquery;
@@ -312,7 +312,8 @@ fn result_column(table: &Table, column: &Column, alias: Option<String>) -> Resul
     let result = ResultColumn {
         is_float: column.is_float,
         flags,
-        pg_type: column_pg_type(column),
+        pg_type: wire_types::of_column(column),
+        exact: wire_types::exact(column),
         enum_type: column.enum_type.clone(),
         ..ResultColumn::new(name, column.data_type)
     };

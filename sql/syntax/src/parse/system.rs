@@ -5,7 +5,7 @@ use types::Result;
 
 use super::tokens::Tokens;
 use crate::names::{DEFAULT_ISOLATION, JSON_AS_JSON};
-use crate::statement::{ChangeAllowList, Isolation, SessionDefault, Statement};
+use crate::statement::{ChangeAllowList, Isolation, JsonAsJson, SessionDefault, Statement};
 
 /// Parses the rest of ALTER SYSTEM.
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
@@ -30,8 +30,8 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
 pub(super) fn session_default(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let default = if let Some(level) = change(tokens, DEFAULT_ISOLATION, level)? {
         SessionDefault::Isolation(level)
-    } else if let Some(is_on) = change(tokens, JSON_AS_JSON, boolean)? {
-        SessionDefault::JsonAsJson(is_on)
+    } else if let Some(values) = change(tokens, JSON_AS_JSON, json_as_json)? {
+        SessionDefault::JsonAsJson(values)
     } else {
         return Err(tokens.expected("SET or RESET with a setting of the system"));
     };
@@ -67,16 +67,19 @@ fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
     }
 }
 
-fn boolean(tokens: &mut Tokens<'_>) -> Result<bool> {
+fn json_as_json(tokens: &mut Tokens<'_>) -> Result<JsonAsJson> {
     let text = match tokens.at_number() {
         true => tokens.number("0 or 1")?,
-        false => tokens.name_or_string_any("on or off")?,
+        false => tokens.name_or_string_any("off, on or all")?,
     };
-    switch(&text).ok_or_else(|| {
-        tokens.error(&format!(
-            "\"{text}\" is not a Boolean value; write on or off"
-        ))
-    })
+    match switch(&text) {
+        Some(false) => Ok(JsonAsJson::Off),
+        Some(true) => Ok(JsonAsJson::On),
+        None if text.eq_ignore_ascii_case(JsonAsJson::All.name()) => Ok(JsonAsJson::All),
+        None => Err(tokens.error(&format!(
+            "invalid value for parameter \"{JSON_AS_JSON}\": it can only be off, on or all"
+        ))),
+    }
 }
 
 /// Parses a boolean setting, such as `on` or `false`.

@@ -365,9 +365,14 @@ pub fn takes_instant(expr: &Expr, schema: &DFSchema) -> bool {
 
 /// Returns true for a cast that runs as a call of our function and not as a cast of Arrow.
 pub fn is_conversion(expr: &Expr) -> bool {
+    target(expr).is_some()
+}
+
+/// Returns the type to which such a cast converts.
+pub fn target(expr: &Expr) -> Option<&Field> {
     match expr {
-        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<Conversion>().is_some(),
-        _ => false,
+        Expr::ScalarFunction(call) => Some(&call.func.inner().downcast_ref::<Conversion>()?.to),
+        _ => None,
     }
 }
 

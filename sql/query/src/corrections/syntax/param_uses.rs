@@ -11,7 +11,7 @@ use sqlparser::ast::ArrayElemTypeDef::SquareBracket;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     BinaryOperator, CaseWhen, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, LimitClause, Query, Select, SetExpr, TableFactor, UnaryOperator, Value,
+    FunctionArguments, LimitClause, ObjectName, Query, Select, SetExpr, TableFactor, UnaryOperator, Value,
     Visitor, VisitorMut,
 };
 use types::{Error, Result};
@@ -160,6 +160,52 @@ impl VisitorMut for Numbers {
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
         self.add(number_arguments::of_table(factor))
+    }
+}
+
+/// Returns the positions of the parameters that are arguments of functions such as `json_each`.
+pub fn of_json_functions(query: &Query) -> BTreeSet<usize> {
+    let mut arguments = JsonArguments(BTreeSet::new());
+    let ControlFlow::Continue(()) = visit(query, &mut arguments);
+    arguments.0
+}
+
+struct JsonArguments(BTreeSet<usize>);
+
+impl JsonArguments {
+    fn add(&mut self, function: &ObjectName, args: &[FunctionArg]) {
+        if names::last_part(function).is_some_and(|name| name.starts_with("json_")) {
+            self.0.extend(args.iter().filter_map(|arg| match arg {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => position(unnested(arg)),
+                _ => None,
+            }));
+        }
+    }
+}
+
+impl Visitor for JsonArguments {
+    type Break = Infallible;
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+        if let Expr::Function(call) = expr
+            && let FunctionArguments::List(list) = &call.args
+        {
+            self.add(&call.name, &list.args);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
+        match factor {
+            TableFactor::Function { name, args, .. } => self.add(name, args),
+            TableFactor::Table {
+                name,
+                args: Some(list),
+                ..
+            } => self.add(name, &list.args),
+            _ => {}
+        }
+        ControlFlow::Continue(())
     }
 }
 

@@ -80,7 +80,10 @@ impl SqlService {
         user: &str,
         deadline: Instant,
     ) -> Result<Trees> {
-        let parsed = self.parser.parse(texts, user, deadline).await;
+        // An older leader may have to parse the text, also later as a definition or a job.
+        let subject = "more than 1,000 operators or 10,000 parameters";
+        let admit_long = || self.require(Feature::NewExpressions, subject);
+        let parsed = self.parser.parse(texts, (user, deadline), admit_long).await;
         parsed.inspect_err(|error| self.metrics.statement_failed(None, error.code))
     }
 

@@ -43,16 +43,25 @@ impl Parser {
         }
     }
 
-    /// Returns the statements of a request.
+    /// Returns the statements of a request. Calls `admit_long` if [`ParsedText::is_long`].
     ///
     /// # Errors
     /// `INVALID_SQL`, `EMPTY_SQL`, `RATE_LIMIT_EXCEEDED` without memory at the deadline, and those
     /// of [`StatementThreads::run`] for a long text.
-    pub async fn parse(&self, texts: Texts<'_>, user: &str, deadline: Instant) -> Result<Trees> {
+    pub async fn parse(
+        &self,
+        texts: Texts<'_>,
+        (user, deadline): (&str, Instant),
+        admit_long: impl FnOnce() -> Result<()>,
+    ) -> Result<Trees> {
         let ParsedText {
             mut statements,
             bytes,
+            is_long,
         } = self.read(texts, user, deadline).await?;
+        if is_long {
+            admit_long()?;
+        }
         if bytes <= TREES_SMALL_BYTES {
             return Ok(statements.into());
         }
@@ -109,6 +118,7 @@ fn one(cache: &StatementCache, text: &str) -> Result<ParsedText> {
 /// Parses texts with one statement each.
 fn each(cache: &StatementCache, texts: &[impl AsRef<str>]) -> Result<ParsedText> {
     let (mut statements, mut bytes) = (Vec::with_capacity(texts.len()), 0);
+    let mut is_long = false;
     for (at, text) in (0..).zip(texts) {
         let parsed = one(cache, text.as_ref()).map_err(|error| error.at_statement(at))?;
         let [statement] = &*parsed.statements else {
@@ -117,7 +127,12 @@ fn each(cache: &StatementCache, texts: &[impl AsRef<str>]) -> Result<ParsedText>
         };
         statements.push(statement.clone());
         bytes += parsed.bytes;
+        is_long |= parsed.is_long;
     }
     let statements = statements.into();
-    Ok(ParsedText { statements, bytes })
+    Ok(ParsedText {
+        statements,
+        bytes,
+        is_long,
+    })
 }

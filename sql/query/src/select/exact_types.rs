@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
-use datafusion::common::{Column, DFSchema};
+use datafusion::common::{Column, DFSchema, ExprSchema};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use sql_catalog::answer::{ExactType, ResultColumn};
@@ -71,7 +71,8 @@ impl Kind {
 
 /// Sets the exact types of the columns of a plan's result.
 pub fn add(columns: &mut [ResultColumn], plan: &LogicalPlan) {
-    let may_differ = |column: &ResultColumn| column.is_record || convert::holds_json(column.data_type);
+    let may_differ =
+        |column: &ResultColumn| column.is_record || convert::holds_json(column.data_type);
     if !columns.iter().any(may_differ) {
         return;
     }

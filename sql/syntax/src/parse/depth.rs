@@ -7,14 +7,36 @@
 //! the chains within these brackets. Constructs that nest without brackets (NOT, CASE, signs) are
 //! limited by sqlparser. However, sqlparser does not count repeated words such as `EXPLAIN
 //! EXPLAIN`, so they are limited here.
+//!
+//! A text whose chains are too long gets a second chance after [`lists`] has made them shallow.
+//! Releases before version 14 of apply refuse such a text, which is called long here.
+
+mod lists;
+
+use std::cell::Cell;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
-use types::limits::{SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_SET_OPERATIONS_MAX};
+use types::limits::{
+    BATCH_PARAMS_MAX, SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_SET_OPERATIONS_MAX,
+};
 use types::{Error, Result};
 
 use super::tokens::invalid;
 use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
+use crate::statement::param_number;
+
+thread_local! {
+    /// Set by each long text. A statement can contain other texts, such as the body of a function.
+    static WAS_LONG: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns the result of `parse`, and true if it has read a long text, or one with more parameters
+/// than earlier releases accept.
+pub(super) fn noting_long<T>(parse: impl FnOnce() -> T) -> (T, bool) {
+    WAS_LONG.set(false);
+    (parse(), WAS_LONG.get())
+}
 
 /// The state of an open bracket, or of the part of the statement outside of all brackets.
 #[derive(Default)]
@@ -46,12 +68,36 @@ impl Level {
     }
 }
 
-/// Refuses a text whose syntax tree could be too deep for a thread's stack.
+/// Returns the tokens to parse. Refuses a text whose syntax tree could be too deep for a thread's
+/// stack.
 pub(super) fn checked(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
-    check(&tokens).map(|()| tokens)
+    let is_high = |of: &TokenWithSpan| match &of.token {
+        Token::Placeholder(name) => param_number(name).is_ok_and(|at| at > BATCH_PARAMS_MAX),
+        _ => false,
+    };
+    if tokens.iter().any(is_high) {
+        WAS_LONG.set(true);
+    }
+    if check(&tokens, |_| true).is_ok() {
+        return Ok(tokens);
+    }
+    WAS_LONG.set(true);
+    // A stored text has its parentheses already, and must give the same tree again.
+    if check(&tokens, can_deepen).is_ok() {
+        return Ok(tokens);
+    }
+    let tokens = lists::grouped(tokens);
+    check(&tokens, can_deepen).map(|()| tokens)
 }
 
-fn check(tokens: &[TokenWithSpan]) -> Result<()> {
+/// Returns false for words that are never an operator, or a part of one without another keyword.
+fn can_deepen(word: Keyword) -> bool {
+    use Keyword::{FALSE, NULL, NoKeyword, THEN, TRUE, WHEN};
+    !matches!(word, NoKeyword | WHEN | THEN | NULL | TRUE | FALSE)
+}
+
+/// Checks the limits. Chains consist of operators, and of the keywords that `is_counted`.
+fn check(tokens: &[TokenWithSpan], is_counted: fn(Keyword) -> bool) -> Result<()> {
     let mut levels = vec![Level::default()];
     let (mut set_operations, mut queries) = (0, 0);
     let mut repeated = 0;
@@ -110,7 +156,9 @@ fn check(tokens: &[TokenWithSpan]) -> Result<()> {
                     let level = last(&mut levels);
                     note_clause(level, word.keyword);
                     note_join(level, before, word.keyword, at)?;
-                    count(&mut levels, at)?;
+                    if is_counted(word.keyword) {
+                        count(&mut levels, at)?;
+                    }
                 }
             }
             token if is_operator(token) => count(&mut levels, at)?,
@@ -229,8 +277,8 @@ fn within_chain(depth: usize, at: Location) -> Result<()> {
         return Ok(());
     }
     let message = format!(
-        "expression has more than {SQL_CHAIN_MAX} operators and keywords; use IN (…) for long \
-         lists of values"
+        "expression is more than {SQL_CHAIN_MAX} operators and keywords deep; put parts of it in \
+         parentheses"
     );
     Err(invalid(&message, at))
 }

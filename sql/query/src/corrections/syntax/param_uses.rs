@@ -11,8 +11,8 @@ use sqlparser::ast::ArrayElemTypeDef::SquareBracket;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     BinaryOperator, CaseWhen, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, LimitClause, ObjectName, Query, Select, SetExpr, TableFactor, UnaryOperator, Value,
-    Visitor, VisitorMut,
+    FunctionArguments, LimitClause, ObjectName, Query, Select, SetExpr, TableFactor, UnaryOperator,
+    Value, Visitor, VisitorMut,
 };
 use types::{Error, Result};
 

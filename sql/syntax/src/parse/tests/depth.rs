@@ -9,7 +9,7 @@ use types::ErrorCode;
 use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES, STATEMENTS_MAX};
 
 use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
-use crate::parse::parse;
+use crate::parse::{ParsedText, parse, query};
 
 const MANY: usize = 20_000;
 
@@ -97,8 +97,10 @@ fn deep_nesting_is_refused() {
 fn long_chains_are_refused() {
     let chained = |link: &str| format!("SELECT 1{}", link.repeat(MANY));
     for text in [
-        chained(" AND true"),
-        chained(" OR a = 1"),
+        chained(" + when"),
+        chained(" + t.end + t.case"),
+        chained(" + CASE WHEN a THEN 1 END"),
+        chained(" IS TRUE"),
         chained(" + 1"),
         chained("::INT"),
         chained(" IS NULL"),
@@ -119,6 +121,41 @@ fn long_chains_are_refused() {
     ] {
         assert!(!parses_quickly(&text), "{}", &text[..40]);
     }
+}
+
+#[test]
+fn lists_of_conditions_and_branches_are_not_deep() {
+    for (start, link, end) in [
+        ("SELECT true", " AND true", ""),
+        (
+            "DELETE FROM t WHERE a",
+            " OR a = 1 AND NOT name",
+            " RETURNING a OR b",
+        ),
+        (
+            "SELECT a",
+            " AND t.end BETWEEN 1 AND 2",
+            " FROM t WHERE a AND b",
+        ),
+        (
+            "UPDATE t SET a = CASE",
+            " WHEN id = 1 THEN -1",
+            " ELSE NULL END",
+        ),
+        ("SELECT CASE a", " WHEN 1 THEN NULL", " END"),
+        ("SELECT a", " OR CASE WHEN a OR b THEN c END", ""),
+    ] {
+        let text = |links: usize| format!("{start}{}{end}", link.repeat(links));
+        let is_long = |links| ParsedText::new(&text(links)).expect(link).is_long;
+        assert!(is_long(5_000) && !is_long(100), "{link}");
+        // Only parentheses are added.
+        let words = |text: String| text.replace(['(', ')'], "");
+        if let Ok(query) = query(&text(5_000)) {
+            assert_eq!(words(query.to_string()), text(5_000));
+        }
+    }
+    let is_long = |text| ParsedText::new(text).unwrap().is_long;
+    assert!(is_long("SELECT $10001") && !is_long("SELECT $10000"));
 }
 
 #[test]

@@ -46,6 +46,17 @@ def migrate():
     call_command("makemigrations", check=True, dry_run=True)
 
 
+def update_many():
+    """Updates 2,000 objects in one statement, which has a CASE with a branch for each."""
+    products = Product.objects.bulk_create(Product(name=f"bulk {n}", price=1) for n in range(2000))
+    for n, product in enumerate(products):
+        product.stock, product.price, product.details = n, Decimal(n + 1) / 4, {"bulk": n}
+    assert Product.objects.bulk_update(products, ["stock", "price", "details"]) == 2000
+    stored = Product.objects.filter(name__startswith="bulk").order_by("pk")
+    expected = [(product.stock, product.price, product.details) for product in products]
+    assert list(stored.values_list("stock", "price", "details")) == expected
+
+
 def main():
     migrate()
     assert Permission.objects.filter(codename="add_product").count() == 1
@@ -136,6 +147,7 @@ def main():
     assert (latest.buyer.username, latest.quantity) == ("ann", 3)
     ann.delete()
     assert not Order.objects.exists()
+    update_many()
     print("done")
 
 

@@ -7,9 +7,9 @@ from decimal import Decimal
 
 from alembic import command
 from alembic.config import Config
-from sqlalchemy import func, select
+from sqlalchemy import Integer, func, select
 from sqlalchemy.exc import DBAPIError, IntegrityError
-from sqlalchemy.orm import Session, selectinload
+from sqlalchemy.orm import DeclarativeBase, Session, mapped_column, selectinload
 
 from models import Author, Book, engine
 
@@ -41,8 +41,24 @@ def migrate():
     command.check(config)
 
 
+def add_many():
+    """Adds 1,000 objects with 11 columns, which become one statement."""
+
+    class Base(DeclarativeBase):
+        pass
+
+    columns = {f"value{n}": mapped_column(Integer) for n in range(11)}
+    key = mapped_column(Integer, primary_key=True)
+    reading = type("Reading", (Base,), {"__tablename__": "readings", "id": key, **columns})
+    Base.metadata.create_all(engine)
+    run(lambda session: session.add_all(reading(**dict.fromkeys(columns, n)) for n in range(1000)))
+    total = run(lambda session: session.scalar(select(func.sum(reading.value10))))
+    assert total == sum(range(1000)), total
+
+
 def main():
     migrate()
+    add_many()
 
     def fill(session):
         session.add_all([

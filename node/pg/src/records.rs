@@ -113,7 +113,8 @@ fn types_of(mut fields: &[u32]) -> Vec<(u32, &[u32])> {
         let mut open = usize::from(has_fields(*oid));
         let own = rest.iter().take_while(|inner| {
             let is_within = open > 0;
-            open = (open + usize::from(has_fields(**inner))).saturating_sub(usize::from(**inner == 0));
+            open =
+                (open + usize::from(has_fields(**inner))).saturating_sub(usize::from(**inner == 0));
             is_within
         });
         let (own, after) = rest.split_at(own.count());

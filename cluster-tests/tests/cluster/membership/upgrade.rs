@@ -206,8 +206,12 @@ async fn a_group_of_the_older_build_has_tenants_priorities_and_notes_after_the_u
     root.ok("INSERT INTO other.asked VALUES (1, '7')").await;
     let job = lease(&root, "other").await;
     let noted = format!("STEP {job} NAME 'a' RESULT 1 NOTE 'b'");
+    let branches = "WHEN 1 THEN 1 ".repeat(600);
+    let long = format!("CREATE VIEW public.long AS SELECT CASE 1 {branches} END");
     let new = [
         noted.as_str(),
+        long.as_str(),
+        "ALTER SYSTEM SET json_as_json = all",
         "PUBLISH INTO public.work (payload, tenant, priority) VALUES ('1', 'a', 4), ('1', 'a', 2)",
         "ALTER TOPIC public.work ADD SOURCE public.asked ON DELETE PRIORITY (1)",
         "CREATE POLICY closed ON TOPIC public.work USING (false)",

@@ -173,7 +173,12 @@ async fn psycopg() {
 
 #[tokio::test]
 async fn asyncpg() {
-    run_python("asyncpg", &["library.py"]).await;
+    run_python("asyncpg", &["library.py", "json_values.py"]).await;
+}
+
+#[tokio::test]
+async fn asyncpg_passes_its_own_tests() {
+    run_python("asyncpg", &["suite.py"]).await;
 }
 
 #[tokio::test]

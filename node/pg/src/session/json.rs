@@ -25,7 +25,9 @@ impl Session {
     pub(super) fn check_json(&self, state: &SessionState) -> Result<()> {
         let is_all = state.chosen.settings.has_exact_types();
         match is_all.then(|| self.client.admission.node()).flatten() {
-            Some(edge) => (edge.dispatcher.sql()).require(Feature::JsonAsJsonAll, "json_as_json = all"),
+            Some(edge) => {
+                (edge.dispatcher.sql()).require(Feature::JsonAsJsonAll, "json_as_json = all")
+            }
             None => Ok(()),
         }
     }

@@ -25,7 +25,7 @@ const BODY_BYTES: usize = 8 * MIB - KIB;
 const SQL_BYTES: usize = MIB - KIB;
 const PARAM_BYTES: usize = MIB - 64 * KIB;
 const URL_BYTES: usize = 60 * KIB;
-const PARAMS: usize = 10_000;
+const PARAMS: usize = 65_535;
 const STATEMENTS: usize = 1_000;
 const ELEMENTS: usize = 5_000;
 

@@ -1,0 +1,112 @@
+"""Runs asyncpg's own tests, from its source package. Only those in `expected_failures.txt` fail.
+
+With arguments, it runs only the tests whose names contain one of them, and prints their errors.
+"""
+
+import asyncio
+import os
+import re
+import subprocess
+import sys
+import tarfile
+import tempfile
+import traceback
+import unittest
+from pathlib import Path
+
+import asyncpg
+from asyncpg import _testbase
+
+# The tests take one address.
+for variable in ("PGHOST", "PGPORT"):
+    os.environ[variable] = os.environ[variable].split(",")[0]
+# Some tests would wait for ever for a message that does not come. This is in seconds.
+_testbase.TestCaseMeta.TEST_TIMEOUT = 30
+
+
+def download(directory):
+    """Returns the directory with the tests of the installed version."""
+    package = f"asyncpg=={asyncpg.__version__}"
+    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps"]
+    subprocess.run([*pip, "--no-binary", "asyncpg", "--dest", directory, package], check=True)
+    with tarfile.open(next(directory.glob("*.tar.gz"))) as source:
+        source.extractall(directory, filter="data")
+    return next(directory.glob("*/tests"))
+
+
+def of_server(tests):
+    """Yields the tests that use our server. Others need none, or start their own PostgreSQL."""
+    for test in tests:
+        if isinstance(test, unittest.TestSuite):
+            yield from of_server(test)
+        elif isinstance(test, unittest.loader._FailedTest):
+            raise SystemExit(f"cannot load {test.id()}")
+        elif isinstance(test, _testbase.ClusterTestCase):
+            if not isinstance(test, _testbase.HotStandbyTestCase):
+                yield test
+
+
+async def execute(statements):
+    connection = await asyncpg.connect()
+    await connection.execute(statements)
+    await connection.close()
+
+
+class Result(unittest.TestResult):
+    """Collects the error of each test, and of each of its subtests."""
+
+    def __init__(self):
+        super().__init__()
+        self.found = []
+
+    def startTest(self, test):
+        # A test that fails can leave its tables behind.
+        asyncio.run(execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public"))
+        super().startTest(test)
+
+    def addError(self, test, error):
+        name = test.id().split()[0].rpartition(".")[2]
+        text = " ".join(f"{error[0].__name__}: {error[1]}".split())
+        self.found.append((name, text))
+        if sys.argv[1:]:
+            print(test.id()[:200], *traceback.format_exception(*error), file=sys.stderr)
+
+    addFailure = addError
+
+    def addSubTest(self, test, subtest, error):
+        if error:
+            self.addError(subtest, error)
+
+
+def expected_failures():
+    """Returns the names of tests, each with a pattern for its error."""
+    lines = (Path(__file__).parent / "expected_failures.txt").read_text().splitlines()
+    return [tuple(line.split(" ", 1)) for line in lines if line and not line.startswith("#")]
+
+
+def main():
+    # The default of the system also applies after RESET ALL, which pools send.
+    asyncio.run(execute("ALTER SYSTEM SET json_as_json = 'all'"))
+    asyncio.run(execute("ALTER SYSTEM SET default_transaction_isolation = 'read committed'"))
+    result = Result()
+    with tempfile.TemporaryDirectory() as directory:
+        tests = of_server(unittest.defaultTestLoader.discover(download(Path(directory))))
+        chosen = [test for test in tests if any(part in test.id() for part in sys.argv[1:] or [""])]
+        unittest.TestSuite(chosen).run(result)
+
+    def matches(failure, entry):
+        return failure[0] == entry[0] and re.search(entry[1], failure[1])
+
+    expected = expected_failures()
+    new = [one for one in result.found if not any(matches(one, entry) for entry in expected)]
+    gone = [entry for entry in expected if not any(matches(one, entry) for one in result.found)]
+    for name, error in dict.fromkeys(new):
+        print("fails:", name, error[:300])
+    for name, error in [] if sys.argv[1:] else gone:
+        print("no longer fails:", name, error)
+    ran, failed = result.testsRun - len(result.skipped), len({name for name, _ in result.found})
+    print(f"{ran - failed} of {ran} tests pass")
+    assert ran > 0 and not new and not (gone and not sys.argv[1:])
+
+
+main()

@@ -59,6 +59,7 @@ pub const DEFAULT_DEFERRABLE: &str = "default_transaction_deferrable";
 const OTHER_VALUES: &[(&str, &str)] = &[
     (DEFAULT_DEFERRABLE, "on"),
     (DEFAULT_ISOLATION, Isolation::ReadCommitted.name()),
+    (DEFAULT_ISOLATION, Isolation::ReadUncommitted.name()),
     (DEFAULT_READ_ONLY, "on"),
     (INTERVAL_STYLE, ISO_8601),
     (INTERVAL_STYLE, VERBOSE),

@@ -122,6 +122,7 @@ impl Transaction {
     /// Creates a transaction that records its reads. Its first statement must be planned on
     /// [`Transaction::state`].
     pub fn recording(base: Arc<dyn Snapshot>, isolation: Isolation) -> Transaction {
+        let isolation = isolation.max(Isolation::ReadCommitted);
         Transaction {
             reads: Some(Arc::new(ReadSet::new(Arc::clone(&base), isolation))),
             isolation,

@@ -63,7 +63,8 @@ fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
             "invalid value for parameter \"{DEFAULT_ISOLATION}\": it can only be 'repeatable read' \
              or 'read committed'"
         ))),
-        Some(level) => Ok(level),
+        // The state has no other name for this level.
+        Some(level) => Ok(level.max(Isolation::ReadCommitted)),
     }
 }
 

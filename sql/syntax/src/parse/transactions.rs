@@ -41,10 +41,10 @@ fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
         Ok(Isolation::Serializable)
     } else if tokens.take_words(&["REPEATABLE", "READ"]) {
         Ok(Isolation::RepeatableRead)
-    } else if tokens.take_words(&["READ", "COMMITTED"])
-        || tokens.take_words(&["READ", "UNCOMMITTED"])
-    {
+    } else if tokens.take_words(&["READ", "COMMITTED"]) {
         Ok(Isolation::ReadCommitted)
+    } else if tokens.take_words(&["READ", "UNCOMMITTED"]) {
+        Ok(Isolation::ReadUncommitted)
     } else {
         let message = "the isolation levels are READ COMMITTED, REPEATABLE READ and SERIALIZABLE";
         Err(tokens.error(message))

@@ -3,6 +3,8 @@
 /// The isolation levels, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolation {
+    /// As in PostgreSQL, this is READ COMMITTED under another name.
+    ReadUncommitted,
     /// Each statement sees the writes that were committed before it.
     ReadCommitted,
     /// Snapshot isolation: all statements see one state.
@@ -13,10 +15,11 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    /// Returns the level with this name. As in PostgreSQL, READ UNCOMMITTED is READ COMMITTED.
+    /// Returns the level with this name.
     pub fn named(name: &str) -> Option<Isolation> {
         match name.to_ascii_lowercase().as_str() {
-            "read committed" | "read uncommitted" => Some(Isolation::ReadCommitted),
+            "read uncommitted" => Some(Isolation::ReadUncommitted),
+            "read committed" => Some(Isolation::ReadCommitted),
             "repeatable read" => Some(Isolation::RepeatableRead),
             "serializable" => Some(Isolation::Serializable),
             _ => None,
@@ -26,6 +29,7 @@ impl Isolation {
     /// Returns the name, as SHOW returns it.
     pub const fn name(self) -> &'static str {
         match self {
+            Isolation::ReadUncommitted => "read uncommitted",
             Isolation::ReadCommitted => "read committed",
             Isolation::RepeatableRead => "repeatable read",
             Isolation::Serializable => "serializable",

@@ -1,8 +1,8 @@
 //! Converts the values that are written to a column.
 
-use types::Result;
 use types::schema::Column;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::cast;
 use crate::postgres::to_jsonb;
@@ -12,7 +12,11 @@ use crate::postgres::to_jsonb;
 /// # Errors
 /// Those of [`cast::assign`] and [`to_jsonb`].
 pub fn assign(value: Value, column: &Column) -> Result<Value> {
-    let value = cast::assign(value, column)?;
+    // PostgreSQL has the first state only for casts that a statement names.
+    let value = cast::assign(value, column).map_err(|error| match error.state {
+        SqlState::CannotCast => error.with_state(SqlState::TypeMismatch),
+        _ => error,
+    })?;
     match column.is_jsonb {
         true => normalized(value),
         false => Ok(value),

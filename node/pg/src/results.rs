@@ -382,6 +382,7 @@ pub fn shape(described: &Described) -> Shape {
         (DataType::Json, Type::JSON) => Type::JSONB.oid(),
         (_, Type::JSON_ARRAY) => Type::JSONB_ARRAY.oid(),
         (_, Type::RECORD | Type::RECORD_ARRAY) => Type::TEXT.oid(),
+        _ if !of.fields.is_empty() => Type::TEXT_ARRAY.oid(),
         (_, other) => other.oid(),
     };
     names.cloned().zip(types.map(oid)).collect()

@@ -122,13 +122,14 @@ pub struct ResultColumn {
     pub exact: Option<ExactType>,
 }
 
-/// A type that earlier releases do not show: `json`, `record`, or an array of them.
+/// A type that earlier releases do not show, such as `json` or `record`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExactType {
     /// Its object id.
     pub oid: u32,
     /// The object ids of the types of a record's fields. That of a nested record, or of an array of
-    /// them, is followed by those of its own fields and by 0.
+    /// them, is followed by those of its own fields and by 0. For an array of an enum type, this is
+    /// the type of its elements.
     pub fields: Vec<u32>,
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use sql_catalog::answer::{ExactType, ResultColumn};
+use types::ids::TypeId;
 use types::schema::Column;
 use types::value::{DataType, ElementType};
 
@@ -84,7 +85,18 @@ pub fn of_column(column: &Column) -> Option<u32> {
 
 /// Returns [`ResultColumn::exact`] for a table's column.
 pub fn exact(column: &Column) -> Option<ExactType> {
-    convert::has_plain_json(column).then(|| plain_json(column.data_type))
+    match enums::id_of(column) {
+        Some(id) => column.is_enum_array().then(|| enum_array(id)),
+        None => convert::has_plain_json(column).then(|| plain_json(column.data_type)),
+    }
+}
+
+/// Returns the type of arrays of an enum type.
+pub fn enum_array(id: TypeId) -> ExactType {
+    ExactType {
+        oid: enums::array_oid(id),
+        fields: vec![enums::oid(id)],
+    }
 }
 
 /// Returns the type `json`, or `json[]` for an array.

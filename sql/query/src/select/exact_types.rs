@@ -1,4 +1,5 @@
-//! Finds the results that PostgreSQL knows as `json` or `record`, see [`ResultColumn::exact`].
+//! Finds the results that PostgreSQL knows as `json`, `record`, `void` or arrays of enum
+//! values, see [`ResultColumn::exact`].
 //!
 //! Plans have one type for `json` and `jsonb`. The function, cast or column from which a value
 //! comes tells which of them it is.
@@ -14,6 +15,7 @@ use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::is_record;
 use sql_functions::values::type_names::{Modifier, modifier};
 use sql_functions::values::{convert, enums, lists, wire_types};
+use types::value::DataType;
 
 use crate::corrections::rewrite::conversion::{is_jsonb, target};
 use crate::pg_catalog::type_oid;
@@ -22,6 +24,8 @@ use crate::pg_catalog::type_oid;
 const TEXT: u32 = 25;
 /// The object id of `record`.
 const RECORD: u32 = 2249;
+/// The object id of `void`.
+const VOID: u32 = 2278;
 /// The object id of `record[]`.
 const RECORD_ARRAY: u32 = 2287;
 
@@ -49,6 +53,8 @@ enum Kind {
     Jsonb,
     /// A row whose fields have these kinds.
     Row(Arc<[Kind]>),
+    /// The empty text that `pg_sleep` returns.
+    Void,
 }
 
 impl Kind {
@@ -64,6 +70,7 @@ impl Kind {
     /// so next to `jsonb`, a `json` is a literal or a parameter that has been converted.
     fn or(self, other: Kind) -> Kind {
         match (self, other) {
+            (Kind::Void, _) | (_, Kind::Void) => Kind::Open,
             (Kind::Open, kind) | (_, kind @ Kind::Jsonb) | (kind, _) => kind,
         }
     }
@@ -71,8 +78,9 @@ impl Kind {
 
 /// Sets the exact types of the columns of a plan's result.
 pub fn add(columns: &mut [ResultColumn], plan: &LogicalPlan) {
-    let may_differ =
-        |column: &ResultColumn| column.is_record || convert::holds_json(column.data_type);
+    let may_differ = |column: &ResultColumn| {
+        matches!(column.data_type, DataType::Text | DataType::Json | DataType::Array(_))
+    };
     if !columns.iter().any(may_differ) {
         return;
     }
@@ -93,7 +101,7 @@ pub fn add(columns: &mut [ResultColumn], plan: &LogicalPlan) {
 pub fn of_expr(expr: &Expr, schema: &DFSchema) -> Option<ExactType> {
     let field = expr.field(schema).ok()?;
     if !is_record(field.data_type()) && !convert::holds_json(lists::data_type(&field)) {
-        return None;
+        return exact(&field, &Kind::Open);
     }
     let inputs = Inputs(vec![(schema, of_fields(schema))]);
     exact(&field, &inputs.kind(expr))
@@ -106,8 +114,14 @@ fn exact(field: &Field, kind: &Kind) -> Option<ExactType> {
     };
     let ArrowType::Struct(of_row) = row else {
         let of = lists::data_type(field);
-        let is_json = matches!(kind, Kind::Json) && convert::holds_json(of);
-        return is_json.then(|| wire_types::plain_json(of));
+        return match kind {
+            Kind::Json if convert::holds_json(of) => Some(wire_types::plain_json(of)),
+            Kind::Void => Some(ExactType {
+                oid: VOID,
+                fields: Vec::new(),
+            }),
+            _ => lists::enum_of(field).map(|of| wire_types::enum_array(of.id)),
+        };
     };
     let mut fields = Vec::new();
     for (at, field) in of_row.iter().enumerate() {
@@ -116,13 +130,14 @@ fn exact(field: &Field, kind: &Kind) -> Option<ExactType> {
             _ => None,
         };
         match exact(field, &known.unwrap_or_else(|| Kind::of_field(field))) {
+            // Drivers do not look up the types in a record, so they would not know an enum type.
+            _ if lists::enum_of(field).is_some() => fields.push(type_oid(field)),
+            _ if enums::of(field).is_some() || field.data_type().is_null() => fields.push(TEXT),
             Some(exact) => {
                 fields.push(exact.oid);
                 fields.extend(exact.fields);
                 fields.extend(is_record(field.data_type()).then_some(0));
             }
-            // Drivers do not look up the types in a record, so they would not know an enum type.
-            None if enums::of(field).is_some() || field.data_type().is_null() => fields.push(TEXT),
             None => fields.push(type_oid(field)),
         }
     }
@@ -195,7 +210,7 @@ impl Inputs<'_> {
             Expr::OuterReferenceColumn(field, _) => Kind::of_field(field),
             Expr::Cast(cast) if modifier(&cast.field) == Some(Modifier::Jsonb) => Kind::Jsonb,
             Expr::Cast(cast) => match Kind::of_field(&cast.field) {
-                Kind::Open => self.kind(&cast.expr),
+                Kind::Open => self.any([&*cast.expr]),
                 _ if is_record(cast.field.data_type()) => self.kind(&cast.expr),
                 _ => Kind::Json,
             },
@@ -224,6 +239,7 @@ impl Inputs<'_> {
                 Kind::Open => Kind::Open,
                 _ => Kind::Json,
             },
+            "pg_sleep" => Kind::Void,
             "struct" => row(&mut call.args.iter()),
             "named_struct" | "$record" => row(&mut call.args.iter().skip(1).step_by(2)),
             name if OF_JSON.iter().any(|start| name.starts_with(start)) => Kind::Json,

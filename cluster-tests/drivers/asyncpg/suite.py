@@ -22,6 +22,12 @@ for variable in ("PGHOST", "PGPORT"):
     os.environ[variable] = os.environ[variable].split(",")[0]
 # Some tests would wait for ever for a message that does not come. This is in seconds.
 _testbase.TestCaseMeta.TEST_TIMEOUT = 30
+# `test_standard_codecs` ends at the first type that Duet lacks, so it would skip the later ones.
+LACKING_TYPES = """
+    txid_snapshot pg_snapshot xid8 varbit path point box line lseg polygon circle tid
+""".split()
+# It also ends where a cast has the right values, but a type with another name: `text` or `int8[]`.
+RENAMED_TYPES = ['"char"', "jsonpath", "oid[]"]
 
 
 def download(directory):
@@ -65,7 +71,8 @@ class Result(unittest.TestResult):
         super().startTest(test)
 
     def addError(self, test, error):
-        name = test.id().split()[0].rpartition(".")[2]
+        # An error before all tests of a class has the name of the class.
+        name = re.match(r"(?:setUpClass \()?\S*\.(\w+)", test.id())[1]
         text = " ".join(f"{error[0].__name__}: {error[1]}".split())
         self.found.append((name, text))
         if sys.argv[1:]:
@@ -92,6 +99,8 @@ def main():
     with tempfile.TemporaryDirectory() as directory:
         tests = of_server(unittest.defaultTestLoader.discover(download(Path(directory))))
         chosen = [test for test in tests if any(part in test.id() for part in sys.argv[1:] or [""])]
+        samples = sys.modules["test_codecs"].type_samples
+        samples[:] = [of for of in samples if of[0] not in LACKING_TYPES + RENAMED_TYPES]
         unittest.TestSuite(chosen).run(result)
 
     def matches(failure, entry):

@@ -176,6 +176,19 @@ async fn json_as_json_applies_to_a_session_or_the_system() {
         let row = client.query_one(&prepared, &[]).await.expect(statement);
         assert_eq!(row.get::<_, serde_json::Value>(0), 42);
     }
+    let computed = "SELECT json_agg(doc), $1::json, (1, 2), jsonb_agg(doc) FROM app.docs";
+    for (setting, expected) in [
+        ("on", "jsonb jsonb jsonb text jsonb"),
+        ("all", "json json json record jsonb"),
+    ] {
+        let set = format!("ALTER SYSTEM SET json_as_json = {setting}");
+        client.batch_execute(&set).await.unwrap();
+        let described = root(&cluster, 1).await.prepare(computed).await.unwrap();
+        let columns = described.columns().iter().map(|column| column.type_());
+        let types = described.params().iter().chain(columns);
+        let names: Vec<&str> = types.map(|of| of.name()).collect();
+        assert_eq!(names.join(" "), expected);
+    }
     for invalid in ["SET json_as_json = 2", "ALTER SYSTEM SET json_as_json = 2"] {
         client.batch_execute(invalid).await.expect_err(invalid);
     }

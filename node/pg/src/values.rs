@@ -169,7 +169,8 @@ fn push_typed(
     let at = out.len();
     out.put_i32(0);
     if let Value::Json(list) = &value
-        && let Some(element) = arrays::element(&of.pg).or_else(|| of.fields.first().copied().map(named))
+        && let Some(element) =
+            arrays::element(&of.pg).or_else(|| of.fields.first().copied().map(named))
     {
         arrays::push(out, list, &of.pg, &element, format)?;
     } else if let (FieldFormat::Text, Value::Interval(v)) = (format, &value) {

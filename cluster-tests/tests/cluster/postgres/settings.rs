@@ -5,7 +5,8 @@ use cluster_tests::user::ROOT_PASSWORD;
 use cluster_tests::{Cluster, size};
 use futures::TryStreamExt;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Column, NoTls};
 
 use crate::postgres::clients::{config, root};
 use crate::postgres::time_zones::value;
@@ -184,9 +185,9 @@ async fn json_as_json_applies_to_a_session_or_the_system() {
         let set = format!("ALTER SYSTEM SET json_as_json = {setting}");
         client.batch_execute(&set).await.unwrap();
         let described = root(&cluster, 1).await.prepare(computed).await.unwrap();
-        let columns = described.columns().iter().map(|column| column.type_());
+        let columns = described.columns().iter().map(Column::type_);
         let types = described.params().iter().chain(columns);
-        let names: Vec<&str> = types.map(|of| of.name()).collect();
+        let names: Vec<&str> = types.map(Type::name).collect();
         assert_eq!(names.join(" "), expected);
     }
     for invalid in ["SET json_as_json = 2", "ALTER SYSTEM SET json_as_json = 2"] {

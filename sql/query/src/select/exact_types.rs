@@ -79,7 +79,10 @@ impl Kind {
 /// Sets the exact types of the columns of a plan's result.
 pub fn add(columns: &mut [ResultColumn], plan: &LogicalPlan) {
     let may_differ = |column: &ResultColumn| {
-        matches!(column.data_type, DataType::Text | DataType::Json | DataType::Array(_))
+        matches!(
+            column.data_type,
+            DataType::Text | DataType::Json | DataType::Array(_)
+        )
     };
     if !columns.iter().any(may_differ) {
         return;

@@ -1,5 +1,7 @@
 //! The result of one statement.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use types::value::DataType as ColumnType;
@@ -27,6 +29,10 @@ pub struct ResultSet {
     /// What the statement has skipped or ignored. The message contains it, too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
+    /// The levels `INFO` and `WARNING` of RAISE, by the positions of their notices. Usually absent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = Object)]
+    pub notice_levels: BTreeMap<usize, String>,
     /// The user whose rows a USER table returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_user: Option<String>,

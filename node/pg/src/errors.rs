@@ -41,9 +41,19 @@ pub fn stopping() -> PgWireError {
     with_state("FATAL", "57P01", message)
 }
 
-/// Returns a notice, which drivers show or log.
-pub fn notice(message: &str) -> NoticeResponse {
-    ErrorInfo::new("NOTICE".into(), "00000".into(), message.replace('\0', "")).into()
+/// A message that drivers show or log.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// Its level, if that is not NOTICE.
+    pub level: Option<String>,
+    pub text: String,
+}
+
+/// Returns a notice in PostgreSQL's form.
+pub fn notice(notice: &Notice) -> NoticeResponse {
+    let level = notice.level.as_deref().unwrap_or("NOTICE");
+    let state = if level == "WARNING" { "01000" } else { "00000" };
+    (*info(level, state, &notice.text)).into()
 }
 
 /// Returns the error for a statement after an error in its transaction.
@@ -142,7 +152,10 @@ fn with_state(severity: &str, state: &str, message: &str) -> PgWireError {
 fn info(severity: &str, state: &str, message: &str) -> Box<ErrorInfo> {
     // A NUL ends a text in this protocol, but a value in the message may contain one.
     let message = message.replace('\0', "");
-    Box::new(ErrorInfo::new(severity.into(), state.into(), message))
+    let mut info = ErrorInfo::new(severity.into(), state.into(), message);
+    // Some drivers read only this field.
+    info.severity_nonlocalized = Some(severity.into());
+    Box::new(info)
 }
 
 #[cfg(test)]

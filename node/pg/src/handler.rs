@@ -192,13 +192,13 @@ where
 }
 
 /// Sends the notices of a statement.
-async fn notify<C>(client: &mut C, notices: &[String]) -> PgWireResult<()>
+async fn notify<C>(client: &mut C, notices: &[errors::Notice]) -> PgWireResult<()>
 where
     C: Sink<PgWireBackendMessage> + Unpin + Send,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
-    for text in notices {
-        let notice = PgWireBackendMessage::NoticeResponse(errors::notice(text));
+    for notice in notices {
+        let notice = PgWireBackendMessage::NoticeResponse(errors::notice(notice));
         client.feed(notice).await?;
     }
     Ok(())

@@ -20,7 +20,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 use wire::results::{Cells, ResultSet, SchemaField};
 
-use super::errors;
+use super::errors::{self, Notice};
 use super::memory::{Held, Memory};
 use super::records;
 use super::values::{self, ColumnType};
@@ -35,7 +35,7 @@ pub struct ResultRows {
     /// The tag. Members with an apply version below 11 send none.
     tag: Option<String>,
     /// What the statement has skipped or ignored.
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     /// True for rows of a BINARY cursor.
     pub is_binary: bool,
     /// The time zone in which the client sees times.
@@ -132,7 +132,7 @@ pub enum Outcome {
     /// No rows.
     Done(Tag),
     /// No rows. The client gets the notices before the tag.
-    Noticed(Vec<String>, Tag),
+    Noticed(Vec<Notice>, Tag),
     /// The prepared statement with this name must be removed, or all of them if there is no name.
     Deallocated(Option<String>, Tag),
 }
@@ -161,13 +161,19 @@ impl TryFrom<ResultSet> for ResultRows {
                 Some(rows.into_iter().map(Row::Values).collect())
             }
         };
+        let mut levels = result.notice_levels;
+        let notices = result.notices.into_iter().enumerate();
+        let notices = notices.map(|(at, text)| Notice {
+            level: levels.remove(&at),
+            text,
+        });
         Ok(ResultRows {
             schema,
             rows,
             row_count: result.row_count,
             message: result.message,
             tag: result.tag,
-            notices: result.notices,
+            notices: notices.collect(),
             ..Rows::default().into()
         })
     }
@@ -502,13 +508,18 @@ mod tests {
 
     #[test]
     fn a_result_has_its_tag_and_notices() {
-        let json = r#"{"row_count":2,"tag":"UPDATE","notices":["a; b"]}"#;
+        let json = r#"{"row_count":2,"tag":"UPDATE","notices":["a; b","c"],
+                       "notice_levels":{"1":"WARNING"}}"#;
+        let notice = |level: Option<&str>, text: &str| Notice {
+            level: level.map(Into::into),
+            text: text.into(),
+        };
         let Outcome::Noticed(notices, tag) = outcome(result(json), "DO") else {
             panic!("no notice");
         };
         assert_eq!(
             (notices, tag),
-            (vec!["a; b".into()], Tag::new("UPDATE").with_rows(2))
+            (vec![notice(None, "a; b"), notice(Some("WARNING"), "c")], Tag::new("UPDATE").with_rows(2))
         );
         let inserted = Tag::new("INSERT").with_oid(0).with_rows(2);
         let of_older = outcome(result(r#"{"row_count":2}"#), "INSERT");

@@ -1,5 +1,6 @@
 //! The results of statements.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_syntax::statement::Statement;
@@ -23,6 +24,8 @@ pub enum Answer {
         returning: Option<Rows>,
         /// What the statement has skipped or ignored.
         notices: Vec<String>,
+        /// The levels of those that are not a NOTICE, such as `WARNING`, by their positions.
+        levels: BTreeMap<usize, String>,
     },
 }
 
@@ -40,6 +43,7 @@ impl Answer {
             row_count,
             returning,
             notices,
+            levels: BTreeMap::new(),
         }
     }
 

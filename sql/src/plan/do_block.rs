@@ -6,6 +6,7 @@
 mod values;
 mod variables;
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ struct Progress {
     variables: Variables,
     /// The messages of RAISE, and the notices of writes.
     notices: Vec<String>,
+    /// See [`Answer::Done::levels`].
+    levels: BTreeMap<usize, String>,
     /// What the statements have copied.
     copies: Vec<Copied>,
     /// The error that the innermost EXCEPTION is handling.
@@ -44,13 +47,17 @@ pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan>
     let mut progress = Progress {
         variables: Variables::new(),
         notices: Vec::new(),
+        levels: BTreeMap::new(),
         copies: Vec::new(),
         caught: None,
         has_returned: false,
     };
     let plan = run_block(context, block, &mut progress).await?;
     let notices = progress.notices.into_iter();
-    let answer = notices.fold(Answer::done("Block executed"), Answer::with_notice);
+    let mut answer = notices.fold(Answer::done("Block executed"), Answer::with_notice);
+    if let Answer::Done { levels, .. } = &mut answer {
+        *levels = progress.levels;
+    }
     Ok(Plan {
         answer,
         copies: progress.copies,
@@ -421,6 +428,10 @@ async fn raise(context: &Context<'_>, raise: &DoRaise, progress: &mut Progress) 
     let text = message(&raise.format, values);
     if raise.is_error {
         return Err(SqlState::RaiseException.failed(text).into());
+    }
+    if raise.level != "NOTICE" {
+        let at = progress.notices.len();
+        progress.levels.insert(at, raise.level.to_owned());
     }
     progress.notices.push(text);
     Ok(())

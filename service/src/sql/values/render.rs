@@ -30,9 +30,11 @@ pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<
             row_count,
             returning,
             notices,
+            levels,
         } => {
             (result.row_count, result.message) = (*row_count, Some(message.clone()));
             result.notices.clone_from(notices);
+            result.notice_levels.clone_from(levels);
             returning.as_ref()
         }
     };

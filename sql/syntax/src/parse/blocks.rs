@@ -336,6 +336,7 @@ impl BlockParser<'_> {
         }
         let raise = DoRaise {
             is_error,
+            level: level.unwrap_or("EXCEPTION"),
             format,
             values,
         };

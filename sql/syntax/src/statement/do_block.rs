@@ -132,6 +132,8 @@ pub struct DoHandler {
 pub struct DoRaise {
     /// True for EXCEPTION, false for a notice.
     pub is_error: bool,
+    /// The level of a notice, such as `WARNING`.
+    pub level: &'static str,
     /// The message, in which each `%` stands for the next value, and `%%` for a percent sign.
     pub format: String,
     /// The values.

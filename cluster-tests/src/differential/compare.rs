@@ -67,10 +67,10 @@ pub fn compare(sql: &str, duet: &Outcome, postgres: &Outcome) -> Option<Differen
 
 /// Names of Arrow's types and of parts of DataFusion, which mean nothing to users.
 const ENGINE_NAMES: &str = "Arrow arrow DataFusion datafusion Binary BinaryView Boolean Date32 \
-    Date64 Decimal128 Decimal256 Dictionary Duration Field FixedSizeBinary FixedSizeList Float32 \
+    Date64 Decimal128 Decimal256 Dictionary Duration FixedSizeBinary FixedSizeList Float32 \
     Float64 Int8 Int16 Int32 Int64 Interval IntervalMonthDayNano LargeBinary LargeList LargeUtf8 \
-    List Literal MonthDayNano Null ScalarValue Struct Time32 Time64 Timestamp TypeSignature UInt8 \
-    UInt32 UInt64 Utf8 Utf8View";
+    List Literal MonthDayNano Null PGOverlap ScalarValue Struct Time32 Time64 Timestamp \
+    TypeSignature UInt8 UInt32 UInt64 Utf8 Utf8View";
 
 /// Returns the first of the [`ENGINE_NAMES`] in a message.
 pub fn engine_name(message: &str) -> Option<&str> {

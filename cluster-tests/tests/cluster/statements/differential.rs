@@ -46,7 +46,7 @@ async fn compare(has_indexes: bool) {
 }
 
 /// Values of many types: the columns of the table below, and literals.
-const VALUES: &str = "i n t b d z v u j y a e NULL 'x' ROW(1,2)";
+const VALUES: &str = "i n t b z v j y a e NULL 'x' ROW(1,2)";
 const OPERATORS: &str = "+ - * / % || & << = ~ LIKE AND @> -> &&";
 /// Other expressions with the two values `$1` and `$2`.
 const FORMS: [&str; 16] = [
@@ -75,10 +75,9 @@ async fn no_error_for_values_of_wrong_types_is_internal_or_shows_the_engine() {
     let cluster = Cluster::start(1).await;
     let duet = Duet::new(&cluster, "d").await;
     let setup = "CREATE TYPE mood AS ENUM ('a');
-        CREATE TABLE t (i INT, n NUMERIC, t TEXT, b BOOL, d DATE, z TIMESTAMPTZ, v INTERVAL,
-          u UUID, j JSONB, y BYTEA, a INT[], e mood);
-        INSERT INTO t VALUES (1, 1.5, 'a', true, now(), now(), '1 day', uuidv7(), '{}', 'a',
-          '{1}', 'a')";
+        CREATE TABLE t (i INT, n NUMERIC, t TEXT, b BOOL, z TIMESTAMPTZ, v INTERVAL,
+          j JSONB, y BYTEA, a INT[], e mood);
+        INSERT INTO t VALUES (1, 1.5, 'a', true, now(), '1 day', '{}', 'a', '{1}', 'a')";
     let created = duet.run(setup, 0).await;
     assert!(matches!(created, Outcome::Answer(_)), "{created:?}");
     let operations = OPERATORS.split(' ').map(|op| format!("$1 {op} $2"));

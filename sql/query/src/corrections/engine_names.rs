@@ -4,7 +4,7 @@
 pub const DIFFERENCE: &str = "duration";
 
 /// Names of DataFusion's operators and expressions.
-const OPERATORS: [(&str, &str); 14] = [
+const OPERATORS: [(&str, &str); 15] = [
     ("Arrow", "->"),
     ("ArrowAt", "<@"),
     ("AtArrow", "@>"),
@@ -16,6 +16,7 @@ const OPERATORS: [(&str, &str); 14] = [
     ("HashMinus", "#-"),
     ("InSubquery", "IN"),
     ("LongArrow", "->>"),
+    ("PGOverlap", "&&"),
     ("Question", "?"),
     ("QuestionAnd", "?&"),
     ("QuestionPipe", "?|"),

@@ -68,7 +68,8 @@ impl Server {
     }
 
     /// Returns this server with quotes around the names of built-in types, functions, operator
-    /// classes and methods in all statements.
+    /// classes and methods in the statements that must succeed. It leaves out records with
+    /// `skipif quoting`.
     pub fn quoting(self) -> Server {
         Server {
             is_quoting: true,
@@ -100,10 +101,20 @@ impl Server {
         runner.with_column_validator(|actual, expected| actual.len() == expected.len());
         let mut failures = Vec::new();
         for mut record in records {
-            if let Record::Statement { sql, .. } | Record::Query { sql, .. } = &mut record
-                && self.is_quoting
-            {
-                *sql = quoting::quoted(sql);
+            match &mut record {
+                // The text of an error can depend on the spelling.
+                Record::Statement {
+                    expected: StatementExpect::Error(_),
+                    ..
+                }
+                | Record::Query {
+                    expected: QueryExpect::Error(_),
+                    ..
+                } => {}
+                Record::Statement { sql, .. } | Record::Query { sql, .. } if self.is_quoting => {
+                    *sql = quoting::quoted(sql);
+                }
+                _ => {}
             }
             if let Err(error) = runner.run_async(record).await {
                 let executor = if self.is_direct { "" } else { " (planned)" };

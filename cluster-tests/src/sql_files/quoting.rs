@@ -55,9 +55,11 @@ pub fn quoted(sql: &str) -> String {
             || (piece(at + 1).starts_with('\'') && has("date timestamp timestamptz", word));
         // The precision of a time comes before its zone.
         let next = piece(at + if piece(at + 1) == "(" { 4 } else { 1 });
-        if let Some(name) = type_name(word).filter(|_| is_type && !has(OF_TYPES, next)) {
+        let is_keyword = has(OF_TYPES, next) || (has("interval", word) && piece(at + 1) == "(");
+        if let Some(name) = type_name(word).filter(|_| is_type && !is_keyword) {
             types += 1;
-            result[*place] = match types % 2 == 0 && name != "vector" {
+            // VECTOR belongs to an extension, and a script has its own type `"tsquery"`.
+            result[*place] = match (types % 2 == 0 && name != "vector") || name == "tsquery" {
                 true => format!("\"pg_catalog\".\"{name}\""),
                 false => format!("\"{name}\""),
             };

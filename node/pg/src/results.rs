@@ -519,7 +519,10 @@ mod tests {
         };
         assert_eq!(
             (notices, tag),
-            (vec![notice(None, "a; b"), notice(Some("WARNING"), "c")], Tag::new("UPDATE").with_rows(2))
+            (
+                vec![notice(None, "a; b"), notice(Some("WARNING"), "c")],
+                Tag::new("UPDATE").with_rows(2)
+            )
         );
         let inserted = Tag::new("INSERT").with_oid(0).with_rows(2);
         let of_older = outcome(result(r#"{"row_count":2}"#), "INSERT");

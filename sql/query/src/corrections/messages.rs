@@ -376,9 +376,9 @@ fn missing_operator(message: &str) -> Option<Error> {
 
 fn missing_type(message: &str) -> Option<Error> {
     let name = message.strip_prefix("Unsupported SQL type ")?;
-    let name = match name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) {
-        Some(quoted) => quoted.to_owned(),
-        None => name.to_lowercase(),
+    let name = match name.starts_with('"') {
+        true => name.replace('"', ""),
+        false => name.to_lowercase(),
     };
     Some(names::no_type(&name))
 }

@@ -395,6 +395,12 @@ fn type_named(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
             None => enums::oid(of.id()).into(),
         }));
     }
+    // As in releases, a name in quotes means a user's type if there is one.
+    if name.starts_with('"')
+        && let Some(of) = pg_types::by_name(&format!("\"pg_catalog\".{name}"))
+    {
+        return Ok(Some(of.oid.into()));
+    }
     let relation = catalog.relation_named(plain).map_err(storage_error)?;
     match relation.map(|relation| &relation.kind) {
         None | Some(RelationKind::Index(..) | RelationKind::Sequence(_)) => Ok(None),

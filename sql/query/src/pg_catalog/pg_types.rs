@@ -179,6 +179,9 @@ const ALIASES: [(&str, &str); 6] = [
 /// Returns a type by a name in SQL, such as `integer`, `int4`, `text[]` or `"pg_catalog"."int4"`.
 pub fn by_name(name: &str) -> Option<&'static PgType> {
     let name = name.trim();
+    if let Some(item) = name.strip_suffix("[]") {
+        return by_oid(by_name(item)?.array);
+    }
     if let Some(internal) = name.strip_prefix("\"public\".\"") {
         let internal = internal.strip_suffix('"')?;
         let is_extension = internal.trim_start_matches('_') == vector::NAME;
@@ -193,9 +196,6 @@ pub fn by_name(name: &str) -> Option<&'static PgType> {
     let name = extension
         .filter(|name| name.starts_with(vector::NAME))
         .unwrap_or(name);
-    if let Some(item) = name.strip_suffix("[]") {
-        return by_oid(by_name(item)?.array);
-    }
     // A length in parentheses does not change the type.
     let name = name.split('(').next().unwrap_or(name).trim_end();
     let name = name.to_ascii_lowercase();

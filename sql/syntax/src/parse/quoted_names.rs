@@ -1,5 +1,5 @@
 //! Removes the quotes around the names of built-in types, as in `x::"pg_catalog"."int4"`, so that
-//! all later code sees one spelling.
+//! all later code sees one spelling. Does the same for the functions that are syntax in FROM.
 //!
 //! As in PostgreSQL, only the name that a type has in `pg_type` can be quoted. `integer` is a
 //! keyword and `"Name"` has a capital, so in quotes they name types of users.
@@ -53,11 +53,13 @@ enum Within {
     Other,
 }
 
-/// Removes the quotes around `pg_catalog`, and around built-in types in expressions and queries.
+/// Removes the quotes around `pg_catalog`, and around built-in names in expressions and queries.
 /// Returns true if nodes without [`types::Feature::NewExpressions`] may not know a spelling.
 pub(super) fn unquote(tokens: &mut [TokenWithSpan]) -> bool {
     let is_relevant = |token: &TokenWithSpan| match &token.token {
-        Token::Word(word) if word.quote_style.is_some() => is_type(&word.value),
+        Token::Word(word) if word.quote_style.is_some() => {
+            is_type(&word.value) || is_in_from(&token.token)
+        }
         _ => false,
     };
     if !(tokens.iter()).any(|token| is_relevant(token) || is_named(&token.token, PG_CATALOG)) {
@@ -70,14 +72,24 @@ pub(super) fn unquote(tokens: &mut [TokenWithSpan]) -> bool {
         is_new |= unquote_type(&mut code[at..]);
     }
     for at in 0..code.len() {
-        if let [schema, Token::Period, name, ..] = &mut code[at..]
-            && is_named(schema, PG_CATALOG)
-        {
+        is_new |= match &mut code[at..] {
             // The name is a symbol in `OPERATOR("pg_catalog".+)`.
-            is_new |= remove_quotes(schema) && !matches!(name, Token::Word(_));
-        }
+            [schema, Token::Period, name, ..] if is_named(schema, PG_CATALOG) => {
+                remove_quotes(schema) && !matches!(name, Token::Word(_))
+            }
+            [name, Token::LParen, ..] if is_in_from(name) => remove_quotes(name),
+            _ => false,
+        };
     }
     is_new
+}
+
+/// Returns true for the functions that sqlparser or DataFusion recognise only without quotes.
+fn is_in_from(name: &Token) -> bool {
+    let mut all = RECORD_FUNCTIONS
+        .iter()
+        .chain(&["generate_series", "unnest"]);
+    all.any(|function| is_named(name, function))
 }
 
 /// Returns the positions at which the name of a type may begin.
@@ -124,6 +136,13 @@ fn places(code: &[&mut Token]) -> Vec<usize> {
 /// Gives the type at the start of `code` its plain name, if it is built in. Returns the same as
 /// [`unquote`].
 fn unquote_type(code: &mut [&mut Token]) -> bool {
+    // In PostgreSQL, the number after a quoted INTERVAL is a mask of fields, and not a precision.
+    if let [Token::Word(name), Token::LParen, ..]
+    | [_, Token::Period, Token::Word(name), Token::LParen, ..] = code
+        && name.value == "interval"
+    {
+        return false;
+    }
     match code {
         [schema, dot @ Token::Period, name, rest @ ..] => {
             if !is_named(schema, PG_CATALOG) || !names_type(name) {

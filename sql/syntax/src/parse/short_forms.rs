@@ -112,7 +112,8 @@ fn element_type(token: &Token) -> Option<&str> {
     let Token::Word(word) = token else {
         return None;
     };
-    array_names::element(&word.value)
+    let may_be_of_user = word.quote_style.is_some() && word.value.contains(char::is_uppercase);
+    array_names::element(&word.value).filter(|_| !may_be_of_user)
 }
 
 /// Returns true if TABLE can begin a query after this token. `first` is the first word of the

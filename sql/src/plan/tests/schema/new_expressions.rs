@@ -98,6 +98,7 @@ fn new_expressions_are_told_from_similar_ones() {
         "pg_catalog.\"ulid_at\" (a)",
         "CAST(a AS \"int4\")",
         "a::pg_catalog.varchar(3)",
+        "SELECT * FROM \"generate_series\"(1, 2)",
         "a::\"tsvector\"",
         "\"date\" '2026-01-01'",
         "1 OPERATOR(\"pg_catalog\".+) 2",

@@ -36,11 +36,11 @@ pub fn declared_params(
             }
             None if may_cast_arrays => {
                 let first = first_casts.entry(at).or_insert(place.array_type.clone());
-                if let Some(bytes) = first.clone()
-                    && bytes.len() <= PARAM_TYPE_MAX_BYTES
+                if let Some(of) = first.as_deref()
+                    && of.len() <= PARAM_TYPE_MAX_BYTES
                     && Need::UnlessCastOrCompared.holds_at(&place)
                 {
-                    found.entry(at).or_insert_with(|| text[bytes].into());
+                    found.entry(at).or_insert_with(|| of.into());
                 }
             }
             _ => {}

@@ -8,6 +8,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use super::dialect::BoundedDialect;
+use super::quoted_names;
 use super::split::Offsets;
 use crate::statement::param_number;
 
@@ -29,8 +30,8 @@ pub(super) struct Place {
     pub bytes: Range<usize>,
     /// True if the statement casts it here.
     pub is_cast: bool,
-    /// The bytes of the type after it, if that is a simple cast to an array, such as `::int[]`.
-    pub array_type: Option<Range<usize>>,
+    /// The type after it, if that is a simple cast to an array, such as `::int[]`.
+    pub array_type: Option<String>,
     /// True if it is only compared or stored here.
     pub is_compared: bool,
     /// True if it may be an operand of AND, OR or NOT, or a whole condition.
@@ -82,6 +83,7 @@ pub(super) fn places(text: &str) -> Vec<Place> {
     let dialect = BoundedDialect::new();
     let tokens = Tokenizer::new(&dialect, text).tokenize_with_location();
     let mut tokens: Vec<TokenWithSpan> = tokens.unwrap_or_default();
+    quoted_names::unquote(&mut tokens);
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     // Statements such as CONSUME and ACK take only plain parameters.
     if !tokens
@@ -108,12 +110,10 @@ pub(super) fn places(text: &str) -> Vec<Place> {
                 let array_type = match [1, 2, 3, 4].map(|next| token(at + next)) {
                     [
                         Token::DoubleColon,
-                        Token::Word(_),
+                        Token::Word(element),
                         Token::LBracket,
                         Token::RBracket,
-                    ] => Some(
-                        offsets.of(tokens[at + 2].span.start)..offsets.of(tokens[at + 4].span.end),
-                    ),
+                    ] => Some(format!("{}[]", element.to_ident(current.span))),
                     _ => None,
                 };
                 places.push(Place {

@@ -28,7 +28,7 @@ use crate::corrections::syntax::{
 };
 use crate::corrections::{pg_typeof, windows};
 use crate::guards::{
-    self, expansion, grouping_sets, recursion, repeated_queries, tables, with_queries,
+    self, expansion, grouping_sets, long_lists, recursion, repeated_queries, tables, with_queries,
 };
 use crate::tables::first_rows;
 
@@ -175,6 +175,7 @@ pub const OPTIMIZED: &[PlanPass<SessionState>] = &[
     ("keys of null-safe joins", |plan, state| null_safe_joins::add_keys(plan, state)),
     ("first rows", |plan, _| first_rows::plan(plan)),
     ("guards of failing operands", |plan, _| guard::plan(plan)),
+    ("long lists", |plan, _| long_lists::plan(plan)),
 ];
 
 /// Runs the passes over a plan.

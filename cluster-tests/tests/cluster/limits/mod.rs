@@ -7,6 +7,7 @@ pub mod few_files;
 mod hostile;
 mod idle_clients;
 mod log_bytes;
+mod long_lists;
 mod message_limits;
 mod neighbours;
 mod public;

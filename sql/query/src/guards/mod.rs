@@ -10,6 +10,7 @@
 //! - [`expansion`] limits the size of the plans that the optimizer creates, and how deeply
 //!   subqueries nest. [`tables`], [`with_queries`] and [`grouping_sets`] limit the size of the
 //!   plans that the planner creates.
+//! - [`long_lists`] keeps the time of planning `IN (…)` linear.
 //! - [`recursion`] limits how often WITH RECURSIVE repeats its query, and [`work_tables`] holds the
 //!   rows of each round. [`repeated_queries`] refuses WITH queries that would return other rows at
 //!   each use.
@@ -20,6 +21,7 @@ pub mod disk;
 pub mod expansion;
 pub mod grouping_sets;
 mod ignored_nulls;
+pub mod long_lists;
 pub mod memory;
 mod portions;
 pub mod recursion;

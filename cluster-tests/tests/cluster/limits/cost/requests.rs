@@ -157,6 +157,15 @@ fn pairs() -> Vec<Case> {
                 1,
             )
         }),
+        Case::new("branches", |times| {
+            let branches = "WHEN id = 1 THEN -1 ".repeat(SQL_BYTES / 200 * times);
+            let query = format!("SELECT CASE {branches} END FROM app.rows");
+            sql(json!({"sql": query}).to_string())
+        }),
+        Case::new("conditions", |times| {
+            let conditions = "a OR ".repeat(SQL_BYTES / 5 * times);
+            sql(json!({"sql": format!("SELECT {conditions} a FROM app.none")}).to_string())
+        }),
     ];
     for (name, statement) in [
         ("a text, and an array", "{} room = $1 AND id = ANY ($2)"),

@@ -75,10 +75,13 @@ fn replace<T: Visit + VisitMut + Clone>(
 ///
 /// # Errors
 /// `INVALID_PARAMETER` if that is not a type.
-pub fn with_declared<T: VisitMut + Clone>(statement: &T, params: &[Param]) -> Result<T> {
+pub fn with_declared<T: Visit + VisitMut + Clone>(statement: &T, params: &[Param]) -> Result<T> {
     let mut types = BTreeMap::new();
-    for (at, param) in params.iter().enumerate() {
-        if let Some(text) = &param.declared {
+    // An INSERT binds each of its values on its own, so look only at those that occur.
+    for name in count_uses(statement).keys() {
+        if let Ok(at) = number(name).map(|number| number - 1)
+            && let Some(text) = params.get(at).and_then(|param| param.declared.as_ref())
+        {
             let message = || format!("the type {text:?} of ${} is unknown", at + 1);
             let of =
                 sql_type(text).ok_or_else(|| Error::new(ErrorCode::InvalidParameter, message()));

@@ -10,8 +10,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::parse::tokens::keyword;
 
-/// Number of operands, or of groups of them, in one pair of parentheses. Shorter lists get none.
-const GROUP: usize = 16;
+/// Maximum number of separators in a list that gets no parentheses.
+const SHORT_MAX: usize = 16;
+/// Number of operands, or of groups of them, in one pair of parentheses.
+const GROUP: usize = 4;
 
 /// The words after which another expression can begin, apart from those of CASE.
 const CLAUSES: [Keyword; 12] = [
@@ -112,6 +114,9 @@ impl Parentheses<'_> {
 
     /// Encloses the operands of a list of AND or OR, groups of them, groups of these, and so on.
     fn group(&mut self, separators: &[usize]) {
+        if separators.len() <= SHORT_MAX {
+            return;
+        }
         self.separate(separators);
         let mut size = GROUP;
         while size < separators.len() {
@@ -125,7 +130,7 @@ impl Parentheses<'_> {
     /// Encloses each part between two separators of a long list. A single value stays as it is,
     /// because it takes its type from its place.
     fn separate(&mut self, separators: &[usize]) {
-        for ends in separators.windows(2).filter(|_| separators.len() > GROUP) {
+        for ends in separators.windows(2).filter(|_| separators.len() > SHORT_MAX) {
             let part = self.tokens[ends[0] + 1..ends[1]].iter();
             let mut part = part.filter(|of| !matches!(of.token, Token::Whitespace(_)));
             let is_counted = |of: &TokenWithSpan| super::can_deepen(keyword(&of.token));

@@ -71,6 +71,17 @@ async def main():
         )
         titles = [row["title"] async for row in connection.cursor("SELECT title FROM books")]
         assert len(titles) == 4, titles
+    notices = asyncio.Queue()
+    connection.add_log_listener(lambda _, notice: notices.put_nowait(notice))
+    await connection.execute("DO $$ BEGIN RAISE NOTICE 'a'; RAISE WARNING 'b'; END $$")
+    for expected in [("NOTICE", "00000"), ("WARNING", "01000")]:
+        notice = await notices.get()
+        assert (notice.severity_en, notice.sqlstate) == expected, notice
+    try:
+        await connection.execute("INSERT INTO books (id, title, pages) VALUES (5, '', false)")
+        raise SystemExit("a boolean was stored as a number")
+    except asyncpg.DatatypeMismatchError:
+        pass
     await connection.close()
     print("done")
 

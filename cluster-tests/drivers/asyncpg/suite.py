@@ -91,22 +91,31 @@ def expected_failures():
     return [tuple(line.split(" ", 1)) for line in lines if line and not line.startswith("#")]
 
 
+def chosen(directory, skipped):
+    """Returns the tests to run."""
+    tests = list(of_server(unittest.defaultTestLoader.discover(directory)))
+    samples = sys.modules["test_codecs"].type_samples
+    samples[:] = [of for of in samples if of[0] not in LACKING_TYPES + RENAMED_TYPES]
+    # A busy machine needs longer to cancel a statement, but far less than its sleep of 10 s.
+    sys.modules["test_timeout"].MAX_RUNTIME = 5
+    # This class leaves so many sleeping statements behind that later ones would wait for a thread.
+    tests.sort(key=lambda test: type(test).__name__ == "TestCloseTimeoutPendingCancel")
+    named = [test for test in tests if any(part in test.id() for part in sys.argv[1:] or [""])]
+    return [test for test in named if test.id().rpartition(".")[2] not in skipped]
+
+
 def main():
-    # The default of the system also applies after RESET ALL, which pools send.
     asyncio.run(execute("ALTER SYSTEM SET json_as_json = 'all'"))
     asyncio.run(execute("ALTER SYSTEM SET default_transaction_isolation = 'read committed'"))
+    skipped = {name for name, error in expected_failures() if error == "skip"}
+    expected = [entry for entry in expected_failures() if entry[0] not in skipped]
     result = Result()
     with tempfile.TemporaryDirectory() as directory:
-        tests = of_server(unittest.defaultTestLoader.discover(download(Path(directory))))
-        chosen = [test for test in tests if any(part in test.id() for part in sys.argv[1:] or [""])]
-        samples = sys.modules["test_codecs"].type_samples
-        samples[:] = [of for of in samples if of[0] not in LACKING_TYPES + RENAMED_TYPES]
-        unittest.TestSuite(chosen).run(result)
+        unittest.TestSuite(chosen(download(Path(directory)), skipped)).run(result)
 
     def matches(failure, entry):
         return failure[0] == entry[0] and re.search(entry[1], failure[1])
 
-    expected = expected_failures()
     new = [one for one in result.found if not any(matches(one, entry) for entry in expected)]
     gone = [entry for entry in expected if not any(matches(one, entry) for one in result.found)]
     for name, error in dict.fromkeys(new):

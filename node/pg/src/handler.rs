@@ -524,6 +524,9 @@ impl ExtendedQueryHandler for Handler {
             }
         }
         feed_owed(client, owed).await?;
+        if session.status().await == TransactionStatus::Error {
+            return Err(errors::aborted());
+        }
         let PortalExecutionState::Suspended(rows) = &mut *state else {
             return Err(errors::executed(name));
         };

@@ -13,7 +13,9 @@ const COUNTED_MAX: usize = 1_000;
 /// Replaces such a list in the condition of a filter with `(a IN (…)) IS TRUE`.
 pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     let hidden = transform_plan(plan, |node| match node {
-        LogicalPlan::Filter(_) => node.map_expressions(|condition| condition.transform_down(|of| Ok(hide(of)))),
+        LogicalPlan::Filter(_) => {
+            node.map_expressions(|condition| condition.transform_down(|of| Ok(hide(of))))
+        }
         other => Ok(Transformed::no(other)),
     })?;
     Ok(hidden.data)

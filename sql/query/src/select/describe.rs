@@ -9,7 +9,9 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::work;
+use sql_functions::values::type_names::{Modifier, modifier};
 use sql_functions::values::{convert, enums, lists, wire_types};
+use sql_syntax::array_names;
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType as SqlType};
 use storage::Snapshot;
 use types::schema::Table;
@@ -66,7 +68,9 @@ impl ParamType {
         }
         if let Some(field) = names.plan_type_field(to).ok()? {
             return Some(ParamType {
-                is_plain_json: *to == SqlType::JSON,
+                is_plain_json: convert::data_type(&field) == DataType::Json
+                    && field.data_type().is_string()
+                    && modifier(&field) != Some(Modifier::Jsonb),
                 ..ParamType::of_field(&field)
             });
         }
@@ -140,7 +144,8 @@ impl QueryEngine {
         };
         let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
         if let Some(names) = context.get_type_planner() {
-            for (at, to) in param_uses::casts(&named) {
+            for (at, mut to) in param_uses::casts(&named) {
+                array_names::write_out(&mut to);
                 types[at] = ParamType::of_cast(&to, &*names);
             }
             for (at, of) in param_uses::numbers(&mut named) {

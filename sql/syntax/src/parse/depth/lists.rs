@@ -130,7 +130,10 @@ impl Parentheses<'_> {
     /// Encloses each part between two separators of a long list. A single value stays as it is,
     /// because it takes its type from its place.
     fn separate(&mut self, separators: &[usize]) {
-        for ends in separators.windows(2).filter(|_| separators.len() > SHORT_MAX) {
+        for ends in separators
+            .windows(2)
+            .filter(|_| separators.len() > SHORT_MAX)
+        {
             let part = self.tokens[ends[0] + 1..ends[1]].iter();
             let mut part = part.filter(|of| !matches!(of.token, Token::Whitespace(_)));
             let is_counted = |of: &TokenWithSpan| super::can_deepen(keyword(&of.token));

@@ -4,8 +4,8 @@
 use types::limits::MIB;
 
 /// Maximum number of operators and keywords on the longest branch of an expression. Chains of
-/// operators create trees as deep as nesting does, but lists of AND, OR and WHEN do not. Beyond: 400
-/// `INVALID_SQL`.
+/// operators create trees as deep as nesting does, but lists of AND, OR and WHEN do not. Beyond:
+/// 400 `INVALID_SQL`.
 pub const SQL_CHAIN_MAX: usize = 1_000;
 /// Maximum number of SELECTs in one statement, including subqueries. Each takes the planner about
 /// 50 KB of memory. Beyond: 400 `INVALID_SQL`.

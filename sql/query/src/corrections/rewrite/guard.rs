@@ -234,8 +234,8 @@ impl Connective {
         Expr::BinaryExpr(BinaryExpr::new(Box::new(left), self.op, Box::new(right)))
     }
 
-    /// Connects the operands in their order. Many of them become a balanced tree, because DataFusion
-    /// finds the type of each operator from all those below it.
+    /// Connects the operands in their order. Many of them become a balanced tree, because
+    /// DataFusion finds the type of each operator from all those below it.
     fn join(self, mut operands: Vec<Expr>) -> Option<Expr> {
         if operands.len() > NESTED_MAX {
             let second = operands.split_off(operands.len() / 2);

@@ -8,7 +8,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::parse::tokens::keyword;
+use super::{can_deepen, keyword};
 
 /// Maximum number of separators in a list that gets no parentheses.
 const SHORT_MAX: usize = 16;
@@ -136,7 +136,7 @@ impl Parentheses<'_> {
         {
             let part = self.tokens[ends[0] + 1..ends[1]].iter();
             let mut part = part.filter(|of| !matches!(of.token, Token::Whitespace(_)));
-            let is_counted = |of: &TokenWithSpan| super::can_deepen(keyword(&of.token));
+            let is_counted = |of: &TokenWithSpan| can_deepen(keyword(&of.token));
             if part.next().is_some_and(is_counted) || part.next().is_some() {
                 self.enclose(ends[0], ends[1]);
             }

@@ -41,7 +41,9 @@ pub(super) fn guard(context: &Context<'_>, statement: &Statement, mut plan: Plan
 }
 
 fn adds_new_text(context: &Context<'_>, change: &Change) -> Result<bool> {
-    let is_definition = Kind::of(&change.key).is_some_and(Kind::is_definition);
+    // A version of a table is only a copy of its record.
+    let kind = Kind::of(&change.key).filter(|kind| *kind != Kind::TableVersion);
+    let is_definition = kind.is_some_and(Kind::is_definition);
     let after = change.after.as_deref().filter(|_| is_definition);
     let after = after.map(new_texts).unwrap_or_default();
     if after.is_empty() {

@@ -1,4 +1,4 @@
-"""With `json_as_json = all`, asyncpg's usual codec for `json` sees the same values as in PostgreSQL.
+"""With `json_as_json = all`, asyncpg's usual codec for `json` gets PostgreSQL's values.
 
 No codec is set for `jsonb`, so its values are strings.
 """
@@ -19,9 +19,11 @@ DOC, BIN = {"a": [1]}, '{"b": [2]}'
 
 # Statements with their parameters and their only row.
 STATEMENTS = [
-    ("INSERT INTO docs VALUES (1, $1, $2, $3) RETURNING *", (DOC, BIN, [DOC]), (1, DOC, BIN, [DOC])),
+    ("INSERT INTO docs VALUES (1, $1, $2, $3) RETURNING *", (DOC, BIN, [DOC]),
+     (1, DOC, BIN, [DOC])),
     ("SELECT doc, bin, list FROM docs WHERE id = $1", (1,), (DOC, BIN, [DOC])),
-    ("UPDATE docs SET doc = $1 RETURNING doc -> 'a', bin -> 'b', to_json(1)", (DOC,), ([1], "[2]", 1)),
+    ("UPDATE docs SET doc = $1 RETURNING doc -> 'a', bin -> 'b', to_json(1)", (DOC,),
+     ([1], "[2]", 1)),
     ("UPDATE docs SET doc = coalesce($1, doc) RETURNING doc", (DOC,), (DOC,)),
     (
         "INSERT INTO docs (id) VALUES (1) ON CONFLICT (id) DO UPDATE SET doc = $1 RETURNING doc",
@@ -36,15 +38,16 @@ STATEMENTS = [
      ([1], "[1]", {"a": 1})),
     ("SELECT coalesce(json_agg(id), '[]'), coalesce(jsonb_agg(id), '[]') FROM docs WHERE false", (),
      ([], "[]")),
-    ("SELECT row_to_json(d), to_json(d), to_jsonb(d), json_agg(d) OVER () FROM (SELECT 1 AS a) d", (),
-     ({"a": 1}, {"a": 1}, '{"a": 1}', [{"a": 1}])),
+    ("SELECT row_to_json(d), to_json(d), to_jsonb(d), json_agg(d) OVER () FROM (SELECT 1 AS a) d",
+     (), ({"a": 1}, {"a": 1}, '{"a": 1}', [{"a": 1}])),
     ("SELECT doc -> 'a', doc #> '{a,0}', bin -> 'b', list[1], doc ->> 'a' FROM docs", (),
      ([1], 1, "[2]", DOC, "[1]")),
     ("SELECT CASE WHEN id = 1 THEN doc END, CASE WHEN id = 1 THEN bin ELSE '1' END FROM docs", (),
      (DOC, BIN)),
     ("SELECT array_agg(doc), array_agg(bin) FROM docs", (), ([DOC], [BIN])),
     ("SELECT (SELECT json_agg(id) FROM docs), (SELECT bin FROM docs)", (), ([1], BIN)),
-    ("SELECT a.* FROM docs d, LATERAL (SELECT json_agg(id) FROM docs WHERE id = d.id) a", (), ([1],)),
+    ("SELECT a.* FROM docs d, LATERAL (SELECT json_agg(id) FROM docs WHERE id = d.id) a", (),
+     ([1],)),
     ("SELECT doc, bin FROM shown", (), ([1], BIN)),
     ("SELECT doc, bin FROM docs UNION ALL SELECT '1', '1' WHERE false", (), (DOC, BIN)),
     ("SELECT * FROM json_each($1), jsonb_array_elements($2) e", (DOC, "[2]"), ("a", [1], "2")),

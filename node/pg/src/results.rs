@@ -333,7 +333,7 @@ impl ResultRows {
         };
         for (of, column) in types.iter_mut().zip(&self.schema) {
             of.interval_style = self.interval_style;
-            // Each record names the types of its fields, so they may differ from the described ones.
+            // Each record names the types of its fields, so they can differ from those described.
             if !column.pg_fields.is_empty() {
                 of.fields.clone_from(&column.pg_fields);
             }

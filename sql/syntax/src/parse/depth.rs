@@ -22,7 +22,7 @@ use types::limits::{
 };
 use types::{Error, Result};
 
-use super::tokens::{invalid, keyword};
+use super::tokens::invalid;
 use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
 use crate::statement::param_number;
 

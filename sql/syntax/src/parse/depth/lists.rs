@@ -8,7 +8,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::{can_deepen, keyword};
+use super::can_deepen;
 
 /// Maximum number of separators in a list that gets no parentheses.
 const SHORT_MAX: usize = 16;
@@ -104,6 +104,14 @@ fn parentheses(tokens: &[TokenWithSpan]) -> Vec<(u8, u8)> {
     }
     added.end_expression(&mut lists);
     added.around
+}
+
+/// Returns the keyword of a token. A quoted word has none.
+fn keyword(token: &Token) -> Keyword {
+    match token {
+        Token::Word(word) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
 }
 
 impl Parentheses<'_> {

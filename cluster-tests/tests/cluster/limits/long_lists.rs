@@ -7,8 +7,8 @@ use tokio_postgres::types::ToSql;
 use crate::postgres::clients::root;
 use crate::postgres::time_zones::value;
 
-/// More than the limit on the depth of a chain.
-const LENGTH: usize = 1_100;
+/// These lists have more than 1,000 operators, but fit into the 16 KiB of a constraint.
+const LENGTH: usize = 700;
 
 fn list(separator: &str, item: impl Fn(usize) -> String) -> String {
     (1..=LENGTH).map(item).collect::<Vec<_>>().join(separator)
@@ -43,7 +43,7 @@ async fn long_lists_work_in_every_place() {
     ] {
         assert_eq!(value(&client, &query).await, expected, "{query:.40}");
     }
-    let negative = "INSERT INTO t VALUES (3, -900)";
+    let negative = "INSERT INTO t VALUES (3, -600)";
     client.batch_execute(negative).await.expect_err(negative);
 
     // tokio-postgres sends no more than this.

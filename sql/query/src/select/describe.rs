@@ -11,7 +11,7 @@ use sql_catalog::session::Session;
 use sql_catalog::work;
 use sql_functions::values::type_names::{Modifier, modifier};
 use sql_functions::values::{convert, enums, lists, wire_types};
-use sql_syntax::array_names;
+use sql_syntax::{array_names, names};
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType as SqlType};
 use storage::Snapshot;
 use types::schema::Table;
@@ -145,7 +145,7 @@ impl QueryEngine {
         let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
         if let Some(names) = context.get_type_planner() {
             for (at, mut to) in param_uses::casts(&named) {
-                array_names::write_out(&mut to);
+                write_out_array(&mut to);
                 types[at] = ParamType::of_cast(&to, &*names);
             }
             for (at, of) in param_uses::numbers(&mut named) {
@@ -178,6 +178,17 @@ impl QueryEngine {
         }
         Ok(types)
     }
+}
+
+/// Replaces the internal name of an array type, such as `pg_catalog._int4`, with `int4[]`.
+fn write_out_array(of: &mut SqlType) {
+    if let SqlType::Custom(name, _) = of
+        && let [schema, _] = name.0.as_slice()
+        && schema.as_ident().map(names::fold).as_deref() == Some("pg_catalog")
+    {
+        name.0.remove(0);
+    }
+    array_names::write_out(of);
 }
 
 /// Returns the parameters in a plan with the types that the planner has found, in the order of

@@ -22,7 +22,7 @@ use super::handler::{CallContext, Calls, Handler, OpensStream};
 use super::operation::ServedBy;
 use super::operations;
 use super::services::Services;
-use super::sql::{Append, Sql};
+use super::sql::{Append, Sql, cancel_own};
 use super::topics::LeaseReturn;
 use crate::delivery::OnUndelivered;
 use crate::forward::{ForwardError, Forwarder};
@@ -72,6 +72,12 @@ impl Dispatcher {
     pub fn until_locked_out(&self, user: &str) -> BoxFuture<'static, Error> {
         let (accounts, user) = (Arc::clone(&self.accounts), user.to_owned());
         Box::pin(async move { accounts.until_locked_out(&user).await })
+    }
+
+    /// Cancels the statement of a user's connection to this node, as `pg_cancel_backend` does.
+    /// Returns false if it is not found.
+    pub fn cancel<'a>(&'a self, pid: i32, user: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(cancel_own(pid, user, self.consensus.raft(), self))
     }
 
     /// Returns the accounts.

@@ -17,6 +17,8 @@ pub const PG_MEMORY_MAX_BYTES: usize = 512 * MIB;
 /// Part of [`PG_MEMORY_MAX_BYTES`] that each connection uses from its login on. This limits a node
 /// to 16,384 connections, and one user to half of them. Beyond: the login gets SQLSTATE 53300.
 pub const PG_CONNECTION_BYTES: usize = 32 * KIB;
+/// Time after which the request to cancel a write is repeated, if no node was running it yet.
+pub const PG_CANCEL_INTERVAL_MS: u64 = 100;
 /// Maximum number of settings that a PostgreSQL connection can change. Beyond: SQLSTATE 54000.
 pub const PG_SETTINGS_MAX: usize = 100;
 /// Number of failed or uncommitted EXECUTE AS that a session keeps for the guard on DROP. Beyond:

@@ -1,6 +1,7 @@
 //! The session of one connection. It runs the client's statements through the same operations as
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
+mod cancels;
 mod copies;
 mod events;
 mod fetch;
@@ -11,6 +12,7 @@ mod read_only;
 mod workers;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -257,8 +259,7 @@ impl Session {
         self.execute(state, &sent, params).await
     }
 
-    /// Runs a statement at the SQL service. The client can cancel it, except for a write that
-    /// commits on its own, because nobody could tell whether that was committed.
+    /// Runs a statement at the SQL service. The client can cancel it.
     async fn execute(
         &self,
         state: &mut SessionState,
@@ -275,27 +276,33 @@ impl Session {
         } else if let Some(transaction) = &mut state.transaction {
             transaction.is_used = true;
         }
-        let can_cancel = state.transaction.is_some() || sent.is_query();
+        let may_commit = state.transaction.is_none() && !sent.is_query();
         state.locks.before(sent, &self.client).await.map_err(of)?;
         let created = state.tables.before(sent, &self.client).await.map_err(of)?;
         state.seen = state.seen.max(created.unwrap_or(0));
-        let result = tokio::select! {
-            biased;
-            result = self.request_timed(state, sent, params, !can_cancel) => result,
-            error = self.cancel.requested(), if can_cancel => return Err(error),
-            () = self.consumer_gone(sent) => return Err(PgWireError::QueryCanceled),
+        let result = {
+            let mut request = pin!(self.request_timed(state, sent, params, may_commit));
+            tokio::select! {
+                biased;
+                result = &mut request => result,
+                error = self.cancel.requested() => match may_commit {
+                    true => Box::pin(self.cancel_write(request)).await,
+                    false => return Err(error),
+                },
+                () = self.consumer_gone(sent) => return Err(PgWireError::QueryCanceled),
+            }
         };
-        if !can_cancel {
+        if may_commit {
             // A request has come too late for the write, and must not hide its outcome.
             self.cancel.forget();
         }
         let mut result = result.map_err(of)?;
         state.locks.after(sent).await;
         let held = result.hold(&self.memory);
-        held.map_err(|error| match can_cancel {
-            true => of(error),
+        held.map_err(|error| match may_commit {
+            false => of(error),
             // The write is committed, although the client does not get its rows.
-            false => of(error.maybe_applied()),
+            true => of(error.maybe_applied()),
         })?;
         Ok(outcome(result, sent.tag()))
     }

@@ -164,27 +164,56 @@ impl Inspector {
     }
 }
 
-async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
+/// Asks one member. Returns `None` if it does not respond in time.
+async fn ask_member(
+    id: NodeId,
+    inspection: &Inspection,
+    raft: &Raft,
+    calls: &dyn Calls,
+) -> Option<Inspected> {
     // Serialization cannot fail, because this type has only plain fields.
-    let body = serde_json::to_vec(&question.inspection).unwrap_or_default();
+    let body = serde_json::to_vec(inspection).unwrap_or_default();
     let call = Call {
         deadline: (Instant::now() + Duration::from_millis(ACTIVITY_WAIT_MS)).into(),
         ..Call::new(Inspect::OPERATION, body.into())
     };
+    let reply = match id == raft.node_id() {
+        true => calls.serve(call).await,
+        false => calls.serve_at(id, &call).await,
+    };
+    serde_json::from_slice(&reply.ok()?.body.json()).ok()
+}
+
+/// Cancels the statement of a connection to this node, which runs here or at the leader. Returns
+/// false if neither has found it.
+pub(crate) async fn cancel_own(pid: i32, user: &str, raft: &Raft, calls: &dyn Calls) -> bool {
+    let inspection = Inspection {
+        scope: ActivityScope::User(user.to_owned()),
+        cancel: Some(pid),
+        unlisted: false,
+        wake_ups: false,
+    };
+    let here = raft.node_id();
+    let leader = raft.leadership().leader.filter(|id| *id != here);
+    for id in std::iter::once(here).chain(leader) {
+        let reply = ask_member(id, &inspection, raft, calls).await;
+        if reply.is_some_and(|one| one.is_cancelled) {
+            return true;
+        }
+    }
+    false
+}
+
+async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
     let mut members = raft.member_addresses();
     members.retain(|id, _| !question.silent.contains(id));
-    let ask = |id: NodeId| match id == raft.node_id() {
-        true => calls.serve(call.clone()),
-        false => calls.serve_at(id, &call),
-    };
+    let ask = |id: NodeId| ask_member(id, &question.inspection, &raft, &*calls);
     let mut all = Inspected::default();
     let mut replies: FuturesUnordered<_> = members.into_keys().map(ask).collect();
     while !all.is_cancelled
         && let Some(reply) = replies.next().await
     {
-        if let Ok(reply) = reply
-            && let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body.json())
-        {
+        if let Some(one) = reply {
             all.rows.extend(one.rows);
             all.unlisted.extend(one.unlisted);
             all.wake_ups.extend(one.wake_ups);

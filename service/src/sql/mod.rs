@@ -81,7 +81,7 @@ pub use self::commits::Commits;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};
-pub(crate) use self::inspect::{Inspect, Inspection, Inspector};
+pub(crate) use self::inspect::{Inspect, Inspection, Inspector, cancel_own};
 pub use self::locks::hold_session::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
 pub use self::locks::sessions::locks_lost;
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};

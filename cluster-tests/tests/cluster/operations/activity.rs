@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster_tests::wait::until;
 use cluster_tests::{Cluster, User};
 use serde_json::{Value, json};
+use tokio_postgres::NoTls;
 use tokio_postgres::error::SqlState;
 
 use crate::postgres::clients;
@@ -107,6 +108,20 @@ async fn a_cancel_ends_the_statement_or_the_idle_transaction_of_one_connection()
     listed(&root, &format!("pid = {pid} AND state LIKE '%(aborted)'")).await;
     assert_eq!(value(&other, lock).await, "t");
     client.batch_execute("ROLLBACK").await.unwrap();
+
+    // A driver cancels a write outside of a transaction, at the leader and at the followers.
+    for node in 0..3 {
+        let client = clients::root(&cluster, node).await;
+        let pid = value(&client, "SELECT pg_backend_pid()").await;
+        let write = "INSERT INTO public.t SELECT 2 WHERE pg_sleep(25)::text = ''";
+        let watch = async {
+            listed(&root, &format!("pid = {pid} AND query LIKE 'INSERT%'")).await;
+            client.cancel_token().cancel_query(NoTls).await.unwrap();
+        };
+        let (result, ()) = tokio::join!(client.batch_execute(write), watch);
+        assert_eq!(result.unwrap_err().code(), Some(&SqlState::QUERY_CANCELED));
+        assert_eq!(value(&client, "SELECT count(*) FROM public.t").await, "0");
+    }
 
     let (open, insert) = (Open::begin(&root).await, "INSERT INTO public.t VALUES (1)");
     assert_eq!(open.sql(insert).await.status, 200);

@@ -426,6 +426,8 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let widest = widest.max_by_key(|expr| type_rank(expr, schema));
     let of = Operand::of(widest.unwrap_or(&known), schema);
     let wanted = field_of(&known);
+    let is_plain_json = matches!(known, Expr::Column(_))
+        && wanted.as_deref().is_some_and(convert::is_declared_json);
     let fields: Vec<FieldRef> = exprs.iter().filter_map(field_of).collect();
     let is_row = |field: &FieldRef| lists::innermost(field).0.data_type().is_nested();
     let exprs = match fields.iter().any(is_row) {
@@ -442,6 +444,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let typed = exprs.into_iter().map(|expr| {
         let is_literal = is_text_literal(&expr);
         let expr = match is_literal {
+            true if is_plain_json => operands::as_plain_json(expr)?,
             true => operands::match_type(expr, &of)?,
             false => expr,
         };

@@ -376,9 +376,23 @@ fn literal_text(expr: &Expr) -> Option<&str> {
 /// Returns a literal of type JSON, with its text in the format of JSONB.
 fn json(text: &str) -> Result<Expr> {
     value(text, DataType::Json)?;
-    let text = postgres::to_jsonb(text).map_err(external)?;
+    Ok(json_literal(postgres::to_jsonb(text).map_err(external)?))
+}
+
+/// Converts a string literal to JSON with the same text. Other expressions stay unchanged.
+///
+/// # Errors
+/// As [`match_type`].
+pub fn as_plain_json(expr: Expr) -> Result<Expr> {
+    match literal_text(&expr) {
+        Some(text) => value(text, DataType::Json).map(|_| json_literal(text.to_owned())),
+        None => Ok(expr),
+    }
+}
+
+fn json_literal(text: String) -> Expr {
     let of = FieldMetadata::new_from_field(&convert::field("", DataType::Json, false));
-    Ok(Expr::Literal(ScalarValue::Utf8(Some(text)), Some(of)))
+    Expr::Literal(ScalarValue::Utf8(Some(text)), Some(of))
 }
 
 fn value(text: &str, data_type: DataType) -> Result<Value> {

@@ -139,7 +139,7 @@ impl Shape {
     /// Returns a nullable Arrow field for values of the type.
     pub fn field(&self, name: &str) -> Field {
         match self {
-            Shape::Plain(column) => convert::column_field(column, false).with_name(name),
+            Shape::Plain(column) => convert::exact_field(column, false).with_name(name),
             Shape::Domain(_, base) => base.field(name),
             Shape::Row(row) => Field::new(name, ArrowType::Struct(row.arrow_fields()), true),
             Shape::List(item) => {

@@ -209,11 +209,18 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 /// Returns the field with which queries read a table's column. Unlike [`column_field`], it also
 /// tells JSON from JSONB.
 pub fn stored_field(column: &Column, in_key: bool) -> Field {
-    let field = column_field(column, in_key);
     match column.data_type {
-        DataType::Json if column.has_own_name => with_flag(field, JSON_FLAG),
-        _ if has_plain_json(column) => with_flag(field, EXACT_FLAG),
-        _ => field,
+        DataType::Json if column.has_own_name => with_flag(column_field(column, in_key), JSON_FLAG),
+        _ => exact_field(column, in_key),
+    }
+}
+
+/// Same as [`column_field`], but tells JSON from JSONB for [`is_plain_json`].
+pub fn exact_field(column: &Column, in_key: bool) -> Field {
+    let field = column_field(column, in_key);
+    match has_plain_json(column) {
+        true => with_flag(field, EXACT_FLAG),
+        false => field,
     }
 }
 

@@ -115,6 +115,12 @@ pub fn is_plain_json(column: &ResultColumn) -> bool {
     column.pg_type == Some(JSON)
 }
 
+/// Returns true if the exact type of a result column is `json` or `json[]`.
+pub fn is_exact_json(column: &ResultColumn) -> bool {
+    let exact = column.exact.as_ref();
+    exact.is_some_and(|of| [JSON, JSON_ARRAY].contains(&of.oid))
+}
+
 /// Returns the object id of a type. None if its name in the HTTP API determines it.
 pub fn of_type(data_type: DataType) -> Option<u32> {
     of(&convert::field("", data_type, true))

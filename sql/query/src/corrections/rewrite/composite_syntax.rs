@@ -151,7 +151,11 @@ fn column_list(columns: &[Expr], schema: &DFSchema) -> Result<Expr> {
         };
         let name = name.try_as_str().flatten().unwrap_or_default();
         let of = declared_type(value, schema)?;
-        fields.push((name.to_owned(), type_names::shape(&of)?));
+        let mut shape = type_names::shape(&of)?;
+        if let Shape::Plain(column) = &mut shape {
+            column.has_own_name = convert::holds_json(column.data_type) && !column.is_jsonb;
+        }
+        fields.push((name.to_owned(), shape));
     }
     let (id, name) = (None, "record".to_owned());
     let of = Shape::Row(RowType { id, name, fields }).field("");

@@ -14,6 +14,7 @@ import asyncpg
 SCHEMA = """
 CREATE TABLE docs (id int PRIMARY KEY, doc json, bin jsonb, list json[]);
 CREATE VIEW shown AS SELECT id, json_build_array(id) AS doc, bin FROM docs;
+CREATE TABLE made AS SELECT json_build_array(1) AS doc, jsonb_build_array(1) AS bin;
 """
 DOC, BIN = {"a": [1]}, '{"b": [2]}'
 
@@ -49,6 +50,10 @@ STATEMENTS = [
     ("SELECT a.* FROM docs d, LATERAL (SELECT json_agg(id) FROM docs WHERE id = d.id) a", (),
      ([1],)),
     ("SELECT doc, bin FROM shown", (), ([1], BIN)),
+    ("SELECT doc, bin FROM made", (), ([1], "[1]")),
+    ("SELECT * FROM json_to_record($1) t (a json, b jsonb)", ({"a": 1, "b": 2},), (1, "2")),
+    ("SELECT * FROM json_to_recordset($1) t (a json[])", ([DOC],), ([1],)),
+    ("SELECT doc, bin FROM json_populate_record(NULL::docs, $1)", ({"doc": 1, "bin": 2},), (1, "2")),
     ("SELECT doc, bin FROM docs UNION ALL SELECT '1', '1' WHERE false", (), (DOC, BIN)),
     ("SELECT * FROM json_each($1), jsonb_array_elements($2) e", (DOC, "[2]"), ("a", [1], "2")),
     ("SELECT json_array_elements(doc -> 'a'), unnest(list) FROM docs", (), (1, DOC)),
@@ -84,8 +89,11 @@ async def main():
         earlier = await connect(host, port, "on")
         row = await earlier.fetchrow("SELECT doc, to_json(id), $1::json, (1, 2) FROM docs", "[]")
         assert tuple(row) == (DOC, "1", "[]", "(1,2)"), row
+        await earlier.execute("CREATE TABLE older AS SELECT to_json(1) AS doc")
+        row = await earlier.fetchrow("SELECT * FROM older, json_to_record('{\"a\": 1}') t (a json)")
+        assert tuple(row) == ("1", "1"), row
         await earlier.close()
-        await connection.execute("DROP TABLE docs CASCADE")
+        await connection.execute("DROP TABLE docs, made, older CASCADE")
         await connection.close()
     print("done")
 

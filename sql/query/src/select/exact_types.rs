@@ -247,9 +247,16 @@ impl Inputs<'_> {
             "named_struct" | "$record" => row(&mut call.args.iter().skip(1).step_by(2)),
             name if OF_JSON.iter().any(|start| name.starts_with(start)) => Kind::Json,
             name if name.starts_with("$json_") => Kind::Jsonb,
+            name if name.starts_with("$field_") && self.is_plain_json(expr) => Kind::Json,
             "->" | "#>" => self.any(call.args.first()),
             _ => self.any(&call.args),
         }
+    }
+
+    /// Returns true for a field that the type of its row declares as `json`.
+    fn is_plain_json(&self, part: &Expr) -> bool {
+        let field = self.0.iter().find_map(|(of, _)| part.field(of).ok());
+        field.is_some_and(|field| convert::is_plain_json(&field))
     }
 
     /// Returns the kind of a value that can be any of these.

@@ -17,6 +17,10 @@ use types::command::{Change, CommandKind, RequireVersion};
 use super::context::Context;
 use super::draft::Plan;
 
+/// The fields of records whose texts are never evaluated. A comment such as `end - NULL if open`
+/// would look like a new expression.
+const PROSE: [&str; 4] = ["comment", "comments", "key_comments", "labels"];
+
 /// Adds [`Feature::NewExpressions`] to the requirements of a plan, if a definition or a background
 /// job gets such an expression.
 pub(super) fn guard(context: &Context<'_>, statement: &Statement, mut plan: Plan) -> Result<Plan> {
@@ -64,7 +68,10 @@ fn new_texts(record: &[u8]) -> BTreeSet<String> {
         match value {
             Json::String(text) => texts.extend(has_new_expression(&text).then_some(text)),
             Json::Array(values) => pending.extend(values),
-            Json::Object(fields) => pending.extend(fields.into_values()),
+            Json::Object(mut fields) => {
+                fields.retain(|name, _| !PROSE.contains(&name.as_str()));
+                pending.extend(fields.into_values());
+            }
             Json::Null | Json::Bool(_) | Json::Number(_) => {}
         }
     }

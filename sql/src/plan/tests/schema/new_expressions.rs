@@ -65,6 +65,9 @@ fn only_definitions_with_new_expressions_need_the_new_version() {
         ("ALTER TABLE t ADD CHECK (id::\"text\" > '')", false),
         ("ALTER TABLE t ADD n \"pg_catalog\".\"int4\"", false),
         ("INSERT INTO u VALUES (ulid_at(now()))", false),
+        ("COMMENT ON COLUMN t.at IS 'end - NULL if open'", false),
+        ("COMMENT ON CONSTRAINT t_pkey ON t IS 'id - NULL'", false),
+        ("CREATE TYPE kind AS ENUM ('empty/null')", false),
     ] {
         let is_needed = needs(&database, sql, Feature::NewExpressions);
         assert_eq!(is_needed, is_new, "{sql}");

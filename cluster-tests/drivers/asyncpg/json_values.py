@@ -7,6 +7,7 @@ import asyncio
 import datetime
 import json
 import os
+import uuid
 from decimal import Decimal
 
 import asyncpg
@@ -17,6 +18,7 @@ CREATE VIEW shown AS SELECT id, json_build_array(id) AS doc, bin FROM docs;
 CREATE TABLE made AS SELECT json_build_array(1) AS doc, jsonb_build_array(1) AS bin;
 """
 DOC, BIN = {"a": [1]}, '{"b": [2]}'
+KEY = uuid.UUID(int=7)
 
 # Statements with their parameters and their only row.
 STATEMENTS = [
@@ -63,6 +65,11 @@ STATEMENTS = [
      ((Decimal("1.5"), True, datetime.date(2024, 3, 1), ["a b"], ("", 'a",(')), b"\x01")),
     ("SELECT array_agg((id, 'x')) FROM docs", (), ([(1, "x")],)),
     ("UPDATE docs SET id = 1 RETURNING (id, 'x')", (), ((1, "x"),)),
+    ("SELECT (k, (doc, bin, k)), ARRAY[(doc, k)] FROM docs, (SELECT $1::uuid AS k) s", (KEY,),
+     ((KEY, (DOC, BIN, KEY)), [(DOC, KEY)])),
+    ("SELECT array_agg((id, k)) FROM docs, (SELECT $1::uuid AS k) s", (KEY,), ([(1, KEY)],)),
+    ("SELECT (r).f2 FROM (SELECT ($1::uuid, ('x'::text, 1)) AS r) s", (KEY,), (("x", 1),)),
+    ("SELECT (1, $1::uuid) FROM docs WHERE id = 0 UNION ALL SELECT (1, 'x'::text)", (KEY,), ((1, "x"),)),
 ]  # fmt: skip
 
 

@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Fields};
 use datafusion::common::{Column, DFSchema, ExprSchema};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use sql_catalog::answer::{ExactType, ResultColumn};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::is_record;
+use sql_functions::values::composites::has_row_type;
 use sql_functions::values::type_names::{Modifier, modifier};
 use sql_functions::values::{convert, enums, lists, wire_types};
 use types::value::DataType;
@@ -51,10 +52,50 @@ enum Kind {
     Open,
     Json,
     Jsonb,
-    /// A row whose fields have these kinds.
-    Row(Arc<[Kind]>),
+    /// A row of these values.
+    Row(Arc<[RowValue]>),
     /// The empty text that `pg_sleep` returns.
     Void,
+}
+
+/// One of the values that a row lists.
+#[derive(Clone)]
+struct RowValue {
+    kind: Kind,
+    /// Its type, if that is known. In the type of the row, a UUID or JSON may have become a text.
+    field: Option<FieldRef>,
+}
+
+impl RowValue {
+    fn or(&self, other: &RowValue) -> RowValue {
+        let type_of = |value: &RowValue| value.field.as_deref().map(lists::data_type);
+        let is_same = type_of(self) == type_of(other);
+        RowValue {
+            kind: self.kind.clone().or(other.kind.clone()),
+            field: self.field.clone().filter(|_| is_same),
+        }
+    }
+
+    /// Returns the field of a UUID, of JSON, or of an array of them.
+    fn named_field(&self) -> Option<&FieldRef> {
+        let field = self.field.as_ref()?;
+        let item = match lists::data_type(field) {
+            DataType::Array(of) => of.innermost(),
+            other => other,
+        };
+        matches!(item, DataType::Json | DataType::Uuid).then_some(field)
+    }
+}
+
+/// Returns true if a row with these fields can consist of these values. A row that was taken from
+/// another one has the kind of the outer row.
+fn are_values_of(values: &[RowValue], fields: &Fields) -> bool {
+    let mut pairs = values.iter().zip(fields);
+    values.len() == fields.len()
+        && pairs.all(|(value, field)| match &value.field {
+            Some(own) => own.data_type() == field.data_type(),
+            None => !is_record(field.data_type()) && !matches!(value.kind, Kind::Row(_)),
+        })
 }
 
 impl Kind {
@@ -71,6 +112,9 @@ impl Kind {
     fn or(self, other: Kind) -> Kind {
         match (self, other) {
             (Kind::Void, _) | (_, Kind::Void) => Kind::Open,
+            (Kind::Row(a), Kind::Row(b)) => {
+                Kind::Row(a.iter().zip(b.iter()).map(|(a, b)| a.or(b)).collect())
+            }
             (Kind::Open, kind) | (_, kind @ Kind::Jsonb) | (kind, _) => kind,
         }
     }
@@ -127,11 +171,15 @@ fn exact(field: &Field, kind: &Kind) -> Option<ExactType> {
         };
     };
     let mut fields = Vec::new();
+    let values = match kind {
+        Kind::Row(values) => &values[..],
+        _ => &[],
+    };
+    let is_listed = !has_row_type(row) && are_values_of(values, of_row);
     for (at, field) in of_row.iter().enumerate() {
-        let known = match kind {
-            Kind::Row(kinds) => kinds.get(at).cloned(),
-            _ => None,
-        };
+        let named = values.get(at).and_then(RowValue::named_field);
+        let field = named.filter(|_| is_listed).unwrap_or(field);
+        let known = values.get(at).map(|value| value.kind.clone());
         match exact(field, &known.unwrap_or_else(|| Kind::of_field(field))) {
             // Drivers do not look up the types in a record, so they would not know an enum type.
             _ if lists::enum_of(field).is_some() => fields.push(type_oid(field)),
@@ -234,7 +282,7 @@ impl Inputs<'_> {
 
     fn call(&self, expr: &Expr, call: &ScalarFunction) -> Kind {
         let row = |values: &mut dyn Iterator<Item = &Expr>| {
-            Kind::Row(values.map(|value| self.kind(value)).collect())
+            Kind::Row(values.map(|value| self.row_value(value)).collect())
         };
         match call.func.name() {
             _ if is_jsonb(expr) => Kind::Jsonb,
@@ -253,10 +301,21 @@ impl Inputs<'_> {
         }
     }
 
+    fn field(&self, expr: &Expr) -> Option<FieldRef> {
+        self.0.iter().find_map(|(of, _)| expr.field(of).ok())
+    }
+
     /// Returns true for a field that the type of its row declares as `json`.
     fn is_plain_json(&self, part: &Expr) -> bool {
-        let field = self.0.iter().find_map(|(of, _)| part.field(of).ok());
-        field.is_some_and(|field| convert::is_plain_json(&field))
+        self.field(part)
+            .is_some_and(|field| convert::is_plain_json(&field))
+    }
+
+    fn row_value(&self, value: &Expr) -> RowValue {
+        RowValue {
+            kind: self.kind(value),
+            field: self.field(value),
+        }
     }
 
     /// Returns the kind of a value that can be any of these.

@@ -69,10 +69,10 @@ fn parentheses(tokens: &[TokenWithSpan]) -> Vec<(u8, u8)> {
     let (mut lists, mut outer) = (Lists::default(), Vec::new());
     let mut is_name = false;
     for (at, token) in tokens.iter().map(|of| &of.token).enumerate() {
-        let word = if is_name {
-            Keyword::NoKeyword
-        } else {
-            keyword(token)
+        // A query can follow AS, too.
+        let word = match keyword(token) {
+            word if !is_name || word == Keyword::SELECT => word,
+            _ => Keyword::NoKeyword,
         };
         match (token, word) {
             (Token::Whitespace(_), _) => continue,

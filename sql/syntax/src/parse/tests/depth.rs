@@ -188,6 +188,9 @@ fn brackets_and_chains_add_up() {
 
 #[test]
 fn realistic_statements_are_within_the_limits() {
+    let alternatives = vec!["a = 1"; 2_000].join(" OR ");
+    let view = format!("CREATE OR REPLACE VIEW v AS SELECT {alternatives} AS b FROM t");
+    assert!(parses_quickly(&view));
     let conditions = vec!["a = 1"; 400].join(" AND ");
     let values = (0..20_000)
         .map(|n| n.to_string())

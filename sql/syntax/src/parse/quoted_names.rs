@@ -162,7 +162,12 @@ fn unquote_type(code: &mut [&mut Token]) -> bool {
         {
             word.quote_style.is_some()
         }
-        [name, ..] => names_type(name) && remove_quotes(name),
+        [name, rest @ ..] => {
+            // Releases accept these quotes in casts.
+            let is_known = (is_named(name, "regclass") || is_named(name, "vector"))
+                && rest.first().is_none_or(|next| string_of(next).is_none());
+            names_type(name) && remove_quotes(name) && !is_known
+        }
         [] => false,
     }
 }

@@ -111,6 +111,7 @@ fn new_expressions_are_told_from_similar_ones() {
     for old in [
         "coalesce(a, NULL) + abs(NULL) + NULL::int",
         "ulid_at || 'ulid_at(a)'",
+        "a::\"vector\"(3) || CAST('t' AS \"regclass\")",
         "SELECT a AS \"text\", \"pg_catalog\".\"lower\"(\"name\")",
         "a::pg_catalog.int4::\"Name\"::\"char\"",
     ] {

@@ -1,5 +1,7 @@
 //! Runs and describes the statements about the session itself, such as SET and PREPARE.
 
+use std::collections::HashMap;
+
 use pgwire::error::PgWireResult;
 use service::sql::Described;
 use sql::Param;
@@ -87,7 +89,24 @@ impl Session {
             self.describe_in(state, query, &ChosenTypes::default())
                 .await?;
         }
-        let chosen = chosen_types(&self.client, statement).await?;
+        let mut chosen = chosen_types(&self.client, statement).await?;
+        // Only a cast gives a parameter the order of an enum type. One to a domain could cut texts.
+        let (mut are_enums, none) = (HashMap::new(), ChosenTypes::default());
+        for (at, of) in &statement.user_types {
+            if !are_enums.contains_key(of) {
+                let query = format!("SELECT $1::{of}\nIS NULL");
+                let is_enum = match self.describe_in(state, &query, &none).await {
+                    // Of the types of users, only enum types have arrays.
+                    Ok(cast) => !cast.enum_params.is_empty() || of.ends_with(']'),
+                    Err(error) if error.retryable() => return Err(error),
+                    Err(_) => false,
+                };
+                are_enums.insert(of, is_enum);
+            }
+            if are_enums[of] {
+                chosen.declared.insert(*at, of.clone());
+            }
+        }
         let described = self.describe_in(state, &statement.text, &chosen).await?;
         let prepared = (statement, chosen, state.chosen.time_zone.clone());
         state.named.add(prepared, &described, &self.memory)

@@ -3,6 +3,7 @@
 
 use sqlparser::ast::{Expr, UnaryOperator, Value};
 use sqlparser::tokenizer::{Token, Tokenizer};
+use types::limits::PARAM_TYPE_MAX_BYTES;
 use types::value::DataType;
 use types::{Result, SqlState};
 
@@ -10,6 +11,7 @@ use super::column_types::{ColumnType, column_type};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
 use super::tokens::{Tokens, string_of};
+use crate::names::is_built_in_type;
 use crate::param::DeclaredType;
 use crate::statement::{Arguments, ExecuteStatement, PrepareStatement, Statement};
 
@@ -32,7 +34,7 @@ pub(super) fn prepare(
     parse_statement: fn(&mut Tokens<'_>) -> Result<Statement>,
 ) -> Result<PrepareStatement> {
     let name = tokens.name("a name")?;
-    let mut named_types = Vec::new();
+    let (mut named_types, mut user_types, mut position) = (Vec::new(), Vec::new(), 0);
     let declared = match tokens.at(&Token::LParen) {
         true => tokens.parenthesized(|tokens| {
             let start = tokens.location();
@@ -42,9 +44,11 @@ pub(super) fn prepare(
                 is_jsonb,
                 ..
             } = column_type(tokens)?;
-            if type_name.is_some_and(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
-                named_types.push((start, tokens.location()));
+            if let Some(of) = type_name.filter(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
+                let is_of_user = !is_built_in_type(&of.name);
+                named_types.push((is_of_user.then_some(position), start, tokens.location()));
             }
+            position += 1;
             Ok((data_type != DataType::Enum).then_some(DeclaredType {
                 data_type,
                 is_jsonb,
@@ -78,8 +82,11 @@ pub(super) fn prepare(
     }
     let text = tokens.text();
     let mut offsets = Offsets::new(text);
-    let casts = named_types.into_iter().map(|(start, end)| {
+    let casts = named_types.into_iter().map(|(position, start, end)| {
         let (start, end) = (offsets.of(start), offsets.of(end));
+        if let Some(at) = position.filter(|_| end - start <= PARAM_TYPE_MAX_BYTES) {
+            user_types.push((at, text[start..end].trim().into()));
+        }
         // The line break ends a `--` comment that may follow the type.
         format!("NULL::{}\nIS NULL", &text[start..end])
     });
@@ -88,6 +95,7 @@ pub(super) fn prepare(
     Ok(PrepareStatement {
         name,
         params: declared,
+        user_types,
         types_query,
         text: tokens.text_from(start).to_owned(),
     })

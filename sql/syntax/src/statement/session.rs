@@ -3,7 +3,7 @@
 
 use super::TransactionModes;
 use crate::names::QualifiedName;
-use crate::param::DeclaredType;
+use crate::param::{DeclaredType, TypeText};
 
 /// A statement that only a connection of PostgreSQL's protocol can run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +94,8 @@ pub struct PrepareStatement {
     /// The declared types of its first parameters. `None` for a type that follows from the
     /// statement.
     pub params: Vec<Option<DeclaredType>>,
+    /// The types of users among them, by position.
+    pub user_types: Vec<(usize, TypeText)>,
     /// A query that fails to plan if a declared type does not exist. `None` if all are built in.
     pub types_query: Option<String>,
     /// The text of the prepared statement.

@@ -3,8 +3,6 @@
 use sqlparser::ast::{ArrayElemTypeDef, DataType as Sql, Ident, ObjectName};
 use types::value::DataType;
 
-use crate::names::fold;
-
 /// Returns the name of the element type: `text` for `_text`. Returns `None` for other names.
 pub fn element(name: &str) -> Option<&str> {
     let element = name.strip_prefix('_')?;
@@ -17,8 +15,7 @@ pub fn write_out(of: &mut Sql) {
     if let Sql::Custom(name, arguments) = of
         && arguments.is_empty()
         && let [part] = name.0.as_slice()
-        && let Some(name) = part.as_ident().map(fold)
-        && let Some(element) = element(&name).filter(|of| !of.contains(char::is_uppercase))
+        && let Some(element) = part.as_ident().and_then(|name| element(&name.value))
     {
         let element = Sql::Custom(ObjectName::from(vec![Ident::new(element)]), Vec::new());
         *of = Sql::Array(ArrayElemTypeDef::SquareBracket(Box::new(element), None));

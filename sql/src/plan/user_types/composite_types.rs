@@ -118,6 +118,14 @@ fn attribute(
     }
     let mut user_type = None;
     if let Some(name) = name {
+        if let Some(mut column) = type_users::as_built_in(context, column_of(data_type), name)? {
+            column.name.clone_from(&declared.name);
+            return Ok(Attribute {
+                column,
+                user_type,
+                is_array: false,
+            });
+        }
         let found = type_users::of_column(context, name)?;
         let id = found.record.definition.id();
         if id == of.id {

@@ -9,6 +9,7 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_functions::time_zone;
+use sql_functions::values::composites::column_of;
 use sql_query::CompiledExpr;
 use sql_syntax::names::{QualifiedName, check_new, generated};
 use sql_syntax::parse;
@@ -25,7 +26,8 @@ use types::{Error, ErrorCode, Feature, SqlState};
 use super::enum_types::{self, described};
 use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
-    check_new_type, find, no_type, of_column, put_new, resolve, touch_type, unsupported,
+    as_built_in, check_new_type, find, no_type, of_column, put_new, resolve, touch_type,
+    unsupported,
 };
 use crate::limits::CHECKS_MAX;
 use crate::plan::context::{Context, failed, invalid};
@@ -98,6 +100,9 @@ fn composite_base(
     let Some(name) = name.filter(|_| value.data_type == DataType::Enum) else {
         return Ok(None);
     };
+    if as_built_in(context, column_of(DataType::Enum), name)?.is_some() {
+        return Ok(None);
+    }
     let found = of_column(context, name)?;
     let UserType::Composite(base) = found.record.definition.clone() else {
         return Ok(None);

@@ -12,6 +12,7 @@ use sql_functions::postgres::quote_ident;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts::TypeNames;
 use sql_syntax::names::{self, NOT_RESERVED, QualifiedName, check_new_dotted, is_built_in_type};
+use sql_syntax::parse::set_built_in_type;
 use sql_syntax::visitors::{visit_expressions, visit_expressions_mut};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType as SqlType, Expr, Ident, ObjectNamePart, Query, TypedString,
@@ -265,6 +266,17 @@ pub(super) fn resolve<'a>(
     })
 }
 
+/// Returns the column with the built-in type that a quoted name such as `"FLOAT"` means, unless a
+/// user's type has this name.
+pub(super) fn as_built_in(
+    context: &Context<'_>,
+    mut column: Column,
+    name: &QualifiedName,
+) -> Result<Option<Column>> {
+    let is_built_in = name.namespace.is_none() && set_built_in_type(&mut column, &name.name);
+    Ok((is_built_in && find_selected(context, name)?.is_none()).then_some(column))
+}
+
 /// Gives a column the enum type or domain with this name. Does nothing if `name` is `None`, as it
 /// is for built-in types.
 ///
@@ -298,6 +310,10 @@ pub(in crate::plan) fn set_type(
         if !is_hidden {
             return Ok(());
         }
+    }
+    if let Some(built_in) = as_built_in(context, column.clone(), name)? {
+        *column = built_in;
+        return Ok(());
     }
     let found = of_column(context, name)?;
     if matches!(column.data_type, DataType::Array(_))

@@ -4,11 +4,12 @@ use sqlparser::tokenizer::Token;
 use types::limits::{ARRAY_DIMENSIONS_MAX, NAME_COLUMN_MAX_CHARS, VECTOR_DIMENSIONS_MAX};
 use types::numeric::Digits;
 use types::opaque::{OpaqueType, vector};
-use types::schema::{SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
+use types::schema::{Column, SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
 use types::{Result, SqlState};
 
 use super::clauses::collation;
+use super::dialect::BoundedDialect;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::array_names;
 use crate::names::{self, NOT_RESERVED, QualifiedName};
@@ -244,6 +245,31 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
 /// that of a built-in type without its quotes.
 fn may_be_of_user(name: &str) -> bool {
     name == "character" || (name.contains(char::is_uppercase) && !names::is_built_in_type(name))
+}
+
+/// Gives a column the built-in type that a quoted name, such as `"FLOAT"`, means if no user's type
+/// has it. Returns false if there is none.
+pub fn set_built_in_type(column: &mut Column, name: &str) -> bool {
+    if !may_be_of_user(name)
+        || !name
+            .bytes()
+            .all(|of| of.is_ascii_alphanumeric() || of == b'_')
+    {
+        return false;
+    }
+    let brackets = match column.data_type {
+        DataType::Array(of) => "[]".repeat(of.dimensions()),
+        _ => String::new(),
+    };
+    let (text, dialect) = (format!("{name}{brackets}"), BoundedDialect::new());
+    let parsed = Tokens::new(&text, &dialect).and_then(|mut tokens| column_type(&mut tokens));
+    let Some(of) = parsed.ok().filter(|of| of.type_name.is_none()) else {
+        return false;
+    };
+    (column.data_type, column.length) = (of.data_type, of.length);
+    (column.is_float, column.is_jsonb) = (of.is_float, of.is_jsonb);
+    column.has_own_name = of.has_own_name;
+    true
 }
 
 /// Returns the type for PostgreSQL's internal name of an array type, such as `_INT4`.

@@ -93,6 +93,7 @@ mod tests;
 pub use blocks::function_body;
 pub use cache::{Parsed, ParsedText, StatementCache};
 pub use column_sequences::{called_sequence, calls, count_calls};
+pub use column_types::set_built_in_type;
 pub use declared_types::{declared_params, with_casts};
 pub use default_sequences::{default_sequences, rename_sequences};
 use dialect::BoundedDialect;

@@ -68,7 +68,7 @@ STATEMENTS = [
     ("SELECT (k, (doc, bin, k)), ARRAY[(doc, k)] FROM docs, (SELECT $1::uuid AS k) s", (KEY,),
      ((KEY, (DOC, BIN, KEY)), [(DOC, KEY)])),
     ("SELECT array_agg((id, k)) FROM docs, (SELECT $1::uuid AS k) s", (KEY,), ([(1, KEY)],)),
-    ("SELECT (r).f2 FROM (SELECT ($1::uuid, ('x'::text, 1)) AS r) s", (KEY,), (("x", 1),)),
+    ("SELECT (r).f2 FROM (SELECT ($1::uuid, ('x', 1)) AS r) s", (KEY,), (("x", 1),)),
     ("SELECT (1, $1::uuid) FROM docs WHERE id = 0 UNION ALL SELECT (1, 'x'::text)", (KEY,), ((1, "x"),)),
 ]  # fmt: skip
 

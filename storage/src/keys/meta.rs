@@ -90,7 +90,8 @@ pub fn default_isolation() -> Vec<u8> {
     named("default_isolation")
 }
 
-/// The key of the default for `json_as_json`. Its value is a version, followed by `on` or `off`.
+/// The key of the default for `json_as_json`. Its value is a version, followed by `on`, `off` or
+/// `all`.
 pub fn json_as_json() -> Vec<u8> {
     named("json_as_json")
 }

@@ -233,6 +233,6 @@ features! {
     /// RAISE EXCEPTION in the functions of triggers.
     RaisingTriggers = 14,
     /// Stored expressions with `ulid_at`, with quoted names of built-in types, or with arithmetic
-    /// on a time and NULL.
+    /// on a time and NULL. Also statements with more than 1,000 operators or 10,000 parameters.
     NewExpressions = 14,
 }

@@ -59,22 +59,43 @@ pub fn replace_arguments(function: &mut Function) {
         {
             *arg = unnamed(row);
         }
-        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Tuple(values))) = arg {
-            let values = std::mem::take(values).into_iter().map(unnamed);
-            *arg = unnamed(call("row", values.collect()));
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg {
+            write_rows(value);
         }
     }
 }
 
-/// Writes `(a, b)` in the list of a SELECT as a call of ROW, which keeps types such as JSON.
+/// Does [`write_rows`] in the list of a SELECT.
 pub fn replace_items(items: &mut [SelectItem]) {
     for item in items {
-        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
-            && let Expr::Tuple(values) = expr
-        {
-            let values = std::mem::take(values).into_iter().map(unnamed);
-            *expr = call("row", values.collect());
+        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+            write_rows(expr);
         }
+    }
+}
+
+/// Writes `(a, b)` as a call of ROW, which keeps types such as JSON. It also does so in the fields
+/// of a row, the elements of an array and the results of a CASE.
+fn write_rows(value: &mut Expr) {
+    match value {
+        Expr::Tuple(fields) => {
+            fields.iter_mut().for_each(write_rows);
+            let fields = std::mem::take(fields).into_iter().map(unnamed);
+            *value = call("row", fields.collect());
+        }
+        Expr::Nested(inner) => write_rows(inner),
+        Expr::Array(array) => array.elem.iter_mut().for_each(write_rows),
+        Expr::Case {
+            conditions,
+            else_result,
+            ..
+        } => {
+            let results = conditions.iter_mut().map(|branch| &mut branch.result);
+            results
+                .chain(else_result.as_deref_mut())
+                .for_each(write_rows);
+        }
+        _ => {}
     }
 }
 

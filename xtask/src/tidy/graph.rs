@@ -239,7 +239,7 @@ mod tests {
     fn the_server_cannot_use_the_frozen_types() {
         let text = "[dependencies]\napi.workspace = true\nreleased.workspace = true\n";
         assert_findings(
-            &check_one("service/Cargo.toml", text),
+            &check_one("node/service/Cargo.toml", text),
             &["on `api`", "on `released`"],
         );
         assert_findings(

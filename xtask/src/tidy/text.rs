@@ -34,7 +34,7 @@ const ROW_DOORS: &[(&str, &[&str])] = &[
     ("row::decode", &["sql/src/plan/jobs/rewrite.rs"]),
     ("decode_columns", &[]),
     ("row::{", &[]),
-    ("row::files", &["service/src/files/uses.rs"]),
+    ("row::files", &["node/service/src/files/uses.rs"]),
     ("row::*", &[]),
     ("types::row as", &[]),
     ("take_value", &["sql/query/src/tables/covering.rs"]),

@@ -243,7 +243,7 @@ mod tests {
             &["on `api`", "on `released`"],
         );
         assert_findings(
-            &check_one("wire/src/sql.rs", "use api::Param;"),
+            &check_one("node/wire/src/sql.rs", "use api::Param;"),
             &["frozen"],
         );
         assert_findings(

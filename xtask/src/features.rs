@@ -39,7 +39,7 @@ pub fn check(workspace: &Workspace) -> Result<()> {
     ensure!(
         missing.is_empty(),
         "only a build of the whole workspace has these features; add them to \
-         features/Cargo.toml:\n{}",
+         sql/features/Cargo.toml:\n{}",
         Vec::from_iter(missing).join("\n")
     );
     Ok(())

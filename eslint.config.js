@@ -8,7 +8,7 @@ export default defineConfig(
   // The programs of PostgreSQL's drivers are written as their users would write them.
   globalIgnores([
     "**/dist",
-    "console/built",
+    "node/console/built",
     "target",
     "cluster-tests/**/*.{js,mjs,cjs,ts}",
     "!cluster-tests/drivers/schema-tools/*.js",
@@ -22,6 +22,6 @@ export default defineConfig(
       "@typescript-eslint/explicit-function-return-type": ["error", { allowExpressions: true }],
     },
   },
-  { files: ["**/*.tsx", "console/src/**/*.ts"], extends: [hooks.configs.flat.recommended] },
+  { files: ["**/*.tsx", "node/console/src/**/*.ts"], extends: [hooks.configs.flat.recommended] },
   { files: ["**/*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 );

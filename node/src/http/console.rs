@@ -46,7 +46,7 @@ static FILES: LazyLock<[File; 5]> = LazyLock::new(|| {
     };
     macro_rules! built {
         ($name:literal) => {
-            include_str!(concat!("../../../console/built/", $name))
+            include_str!(concat!("../../console/built/", $name))
         };
     }
     [

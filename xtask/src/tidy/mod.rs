@@ -141,7 +141,7 @@ pub fn run(root: &Path) -> Result<()> {
 /// Directory of fuzzing inputs, which may contain any bytes.
 const CORPUS: &str = "fuzz/corpus/";
 /// Directory of the console's generated files.
-const BUILT: &str = "console/built/";
+const BUILT: &str = "node/console/built/";
 
 /// Returns the text files of the repository. Files that are not UTF-8 are skipped.
 fn load(root: &Path) -> Result<Vec<File>> {

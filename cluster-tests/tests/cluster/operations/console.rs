@@ -1,4 +1,4 @@
-//! The web console. Its tests in a browser are in `console/test`.
+//! The web console. Its tests in a browser are in `node/console/test`.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ async fn every_node_serves_the_console_which_can_call_the_others() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn in_a_browser() {
-    let mut tests = node("console/test");
+    let mut tests = node("node/console/test");
     tests.env("DUET_BIN", binary::duet());
     run_with(Cluster::start_with(3, &NO_ORIGINS).await, tests).await;
 }
@@ -68,17 +68,17 @@ async fn in_a_browser() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn messages_in_a_browser() {
-    run_with(Cluster::start(3).await, node("console/test/messages")).await;
+    run_with(Cluster::start(3).await, node("node/console/test/messages")).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn tables_and_users_in_a_browser() {
-    run_with(Cluster::start(3).await, node("console/test/pages")).await;
+    run_with(Cluster::start(3).await, node("node/console/test/pages")).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Chromium, and writes a million messages"]
 async fn a_topic_of_a_million_messages_opens_like_a_small_one() {
-    run_with(Cluster::start(3).await, node("console/test/large")).await;
+    run_with(Cluster::start(3).await, node("node/console/test/large")).await;
 }

@@ -211,7 +211,7 @@ async fn commands_work(nginx: &Nginx, cluster: &Cluster) {
 async fn the_console_works_under_a_prefix() {
     let cluster = Cluster::start(1).await;
     let nginx = Nginx::before(&cluster).await;
-    let mut tests = node("console/test/proxy");
+    let mut tests = node("node/console/test/proxy");
     tests.env("DUET_TEST_PROXY", &nginx.url);
     run_with(cluster, tests).await;
 }

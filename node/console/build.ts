@@ -39,7 +39,7 @@ for (const name of readdirSync("static")) files.set(name, readFileSync(`static/$
 for (const [name, text] of files) {
   if (readFileSync(`built/${name}`, { encoding: "utf8", flag: "a+" }) === text) continue;
   if (process.argv.includes("--check")) {
-    console.error(`console/built/${name} is outdated; run \`cargo xtask fix\``);
+    console.error(`node/console/built/${name} is outdated; run \`cargo xtask fix\``);
     process.exitCode = 1;
   } else writeFileSync(`built/${name}`, text);
 }

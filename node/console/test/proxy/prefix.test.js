@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { setUp, URLS } from "../../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
+import { setUp, URLS } from "../../../../sdk/typescript/test/harness.js";
 import { go, open, rows, runSql } from "../browser.js";
 
 const PROXY = process.env.DUET_TEST_PROXY;

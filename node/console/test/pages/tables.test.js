@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { PASSWORD, setUp, until, URLS } from "../../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
+import { PASSWORD, setUp, until, URLS } from "../../../../sdk/typescript/test/harness.js";
 import { go, inspect, MARKUP, open, press, rows, runSql, shows } from "../browser.js";
 
 const SAY = "INSERT INTO messages (chat_id, author, body) VALUES ('trip', 'user', $1)";

@@ -10,8 +10,8 @@ import { promisify } from "node:util";
 
 import { Client, Reject } from "duetdb";
 
-import { launchBrowser } from "../../sdk/typescript/test/chromium.js";
-import { fault, PASSWORD, setUp, until, URLS, work } from "../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
+import { fault, PASSWORD, setUp, until, URLS, work } from "../../../sdk/typescript/test/harness.js";
 import {
   confirm,
   go,

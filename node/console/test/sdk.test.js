@@ -6,8 +6,8 @@ import { test } from "node:test";
 
 import { build } from "esbuild";
 
-import { launchBrowser } from "../../sdk/typescript/test/chromium.js";
-import { PASSWORD, setUp, URLS } from "../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
+import { PASSWORD, setUp, URLS } from "../../../sdk/typescript/test/harness.js";
 
 test("a page with ten live queries runs SQL", { timeout: 120_000 }, async (t) => {
   const { ns } = await setUp();

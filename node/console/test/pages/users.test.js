@@ -5,8 +5,8 @@ import { after, before, test } from "node:test";
 
 import { AuthenticationError, Client } from "duetdb";
 
-import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { PASSWORD, setUp, URLS } from "../../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
+import { PASSWORD, setUp, URLS } from "../../../../sdk/typescript/test/harness.js";
 import { confirm, go, inspect, MARKUP, open, press, rows, shows } from "../browser.js";
 
 const ASK = "INSERT INTO messages (chat_id, author, body) VALUES ('trip', 'user', $1)";

@@ -6,8 +6,8 @@ import { test } from "node:test";
 
 import { Client } from "duetdb";
 
-import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { URLS } from "../../../sdk/typescript/test/harness.js";
+import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
+import { URLS } from "../../../../sdk/typescript/test/harness.js";
 import { open, rows } from "../browser.js";
 
 const SIZES = { small: 100, large: process.env.DUET_TEST_LARGE ? 1_000_000 : 100_000 };

@@ -5,10 +5,10 @@ import { after, before, test } from "node:test";
 
 import { z } from "zod";
 
-import { called, chat, said, scripted } from "../../../sdk/behaviours/typescript/mocks.js";
-import { drain, finish } from "../../../sdk/behaviours/typescript/support.js";
-import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
-import { until, URLS } from "../../../sdk/typescript/test/harness.js";
+import { called, chat, said, scripted } from "../../../../sdk/behaviours/typescript/mocks.js";
+import { drain, finish } from "../../../../sdk/behaviours/typescript/support.js";
+import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
+import { until, URLS } from "../../../../sdk/typescript/test/harness.js";
 import { go, inspect, MARKUP, open, rows } from "../browser.js";
 
 let browser;

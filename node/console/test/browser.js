@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 
-import { until } from "../../sdk/typescript/test/harness.js";
+import { until } from "../../../sdk/typescript/test/harness.js";
 
 export const MARKUP = `<img src=x onerror=alert(1)><b>bold</b>`;
 

@@ -116,13 +116,13 @@ fn measure(workspace: &Workspace, programs: &Path, args: &[String]) -> Result<()
 
 /// Installs the packages of the workers and of PGMQ, and returns the Python that has them.
 pub fn python(root: &Path) -> Result<PathBuf> {
-    let requirements = root.join("bench/requirements.txt");
+    let requirements = root.join("xtask/bench/requirements.txt");
     Ok(setup::python::environment("bench-python", &requirements)?.join("python"))
 }
 
 /// Like [`python`], with the packages that only measurements need, and no test.
 fn python_with_peers(workspace: &Workspace) -> Result<PathBuf> {
-    let read = |name: &str| fs::read(workspace.root().join("bench").join(name));
+    let read = |name: &str| fs::read(workspace.root().join("xtask/bench").join(name));
     let both = [read("requirements.txt")?, read("requirements-peers.txt")?];
     // With a single list, a change of either file renews the environment.
     let requirements = workspace.target_dir()?.join("bench-requirements.txt");

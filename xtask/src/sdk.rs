@@ -82,7 +82,7 @@ fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
         ".",
         "../cluster-tests/drivers/agents",
         "../cluster-tests/drivers/search",
-        "../bench/workers",
+        "../xtask/bench/workers",
         "../examples/chat/python",
         "../xtask/src/dist",
     ];

@@ -1,4 +1,4 @@
-"""Common code of the scripts that bench/src/compare/scripted.rs runs for each system and round.
+"""Common code of the scripts that xtask/bench/src/compare/scripted.rs runs for each system and round.
 
 A script gets its settings as JSON in its argument, and prints its report as JSON.
 """
@@ -108,7 +108,7 @@ def running(*command: str | Path) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def cpu_ms(*processes: int) -> float:
-    """Returns the CPU time of processes with their children, as bench/src/usage.rs does."""
+    """Returns the CPU time of processes with their children, as xtask/bench/src/usage.rs does."""
     total = 0.0
     for process in processes:
         for child in Path(f"/proc/{process}/task/{process}/children").read_text().split():

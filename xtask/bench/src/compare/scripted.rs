@@ -1,4 +1,4 @@
-//! Runs the parts that a script in `bench/workers` measures, because their clients are in Python or
+//! Runs the parts that a script in `xtask/bench/workers` measures, because their clients are in Python or
 //! TypeScript. This module starts the servers, and makes tables of the printed figures.
 
 use std::fs;
@@ -85,7 +85,7 @@ pub async fn run(
     Ok(())
 }
 
-/// Starts a system, and returns the `Settings` of `bench/workers/part.py`.
+/// Starts a system, and returns the `Settings` of `xtask/bench/workers/part.py`.
 async fn start(
     part: Part,
     system: System,
@@ -139,7 +139,7 @@ async fn script(
 ) -> Result<Run, BenchError> {
     let (python, checkout) = (&args.answers.python, &args.answers.checkout);
     let mut command = Command::new(python);
-    command.arg(checkout.join(format!("bench/workers/{name}.py")));
+    command.arg(checkout.join(format!("xtask/bench/workers/{name}.py")));
     command.arg(settings.to_string());
     command.env("PYTHONPATH", checkout.join("sdk/python/src"));
     command.env("PYTHONDONTWRITEBYTECODE", "1");

@@ -1,5 +1,5 @@
 //! Measures streamed answers in Duet, and in PostgreSQL with Redis. Each has one worker in Python,
-//! from `bench/workers`. bench/README.md describes the method.
+//! from `xtask/bench/workers`. xtask/bench/README.md describes the method.
 
 mod duet;
 mod redis;
@@ -114,7 +114,7 @@ async fn measure(
     steps(&chat, redis::NAME, version, answers, &processes).await
 }
 
-/// Starts a script of `bench/workers`, and waits until it has connected. Prints the ids of all
+/// Starts a script of `xtask/bench/workers`, and waits until it has connected. Prints the ids of all
 /// processes, for a profiler.
 async fn start_worker(
     servers: &mut Servers,
@@ -123,7 +123,7 @@ async fn start_worker(
     arguments: &[String],
 ) -> Result<Processes, BenchError> {
     let mut command = Command::new(&args.python);
-    command.arg(args.checkout.join("bench/workers").join(script));
+    command.arg(args.checkout.join("xtask/bench/workers").join(script));
     command.args(arguments);
     command.env("PYTHONPATH", args.checkout.join("sdk/python/src"));
     command.env("PYTHONDONTWRITEBYTECODE", "1");

@@ -1,4 +1,4 @@
-"""Measures searches, and what their indexes cost a write. bench/README.md describes the method."""
+"""Measures searches, and what their indexes cost a write. xtask/bench/README.md describes the method."""
 
 import hashlib
 import itertools
@@ -170,7 +170,7 @@ def measure_vectors(settings: Settings, report: Report, db: psycopg.Connection) 
     if not is_duet:
         available = "SELECT default_version FROM pg_available_extensions WHERE name = 'vector'"
         if not (extension := db.execute(available).fetchone()):
-            note("not measured: this PostgreSQL has no pgvector; see bench/README.md")
+            note("not measured: this PostgreSQL has no pgvector; see xtask/bench/README.md")
             return
         report.versions.append(f"pgvector {extension[0]}")
     db.execute("CREATE EXTENSION IF NOT EXISTS vector")

@@ -139,7 +139,7 @@ pub fn run(root: &Path) -> Result<()> {
 }
 
 /// Directory of fuzzing inputs, which may contain any bytes.
-const CORPUS: &str = "fuzz/corpus/";
+const CORPUS: &str = "xtask/fuzz/corpus/";
 /// Directory of the console's generated files.
 const BUILT: &str = "node/console/built/";
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs one fuzz target under libFuzzer: fuzz/coverage.sh TARGET [SECONDS]. New inputs are stored in
+# Runs one fuzz target under libFuzzer: xtask/fuzz/coverage.sh TARGET [SECONDS]. New inputs are stored in
 # target/fuzz/TARGET, and a failing input in the current directory.
 #
 # Cargo also calls this script instead of the compiler for the workspace's own crates. It then adds
@@ -21,9 +21,9 @@ fi
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 target=$1 seconds=${2:-300}
 found="${CARGO_TARGET_DIR:-target}/fuzz/$target"
-mkdir -p "$found" "fuzz/corpus/$target"
+mkdir -p "$found" "xtask/fuzz/corpus/$target"
 export RUSTC_WORKSPACE_WRAPPER="$PWD/fuzz/coverage.sh"
 "${CARGO:-cargo}" build --quiet --package fuzz --features coverage --bin guided
 DUET_FUZZ_TARGET=$target nice -n 19 "${CARGO_TARGET_DIR:-target}/debug/guided" \
   -max_total_time="$seconds" -timeout=10 -rss_limit_mb=2048 -max_len=4096 \
-  "$found" "fuzz/corpus/$target"
+  "$found" "xtask/fuzz/corpus/$target"

@@ -261,7 +261,7 @@ pub struct AnswerArgs {
     #[arg(long, default_value_t = 5,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROUNDS_MAX))]
     pub answer_rounds: u32,
-    /// Python for the workers, with the packages of bench/requirements*.txt
+    /// Python for the workers, with the packages of xtask/bench/requirements*.txt
     #[arg(long, value_name = "PATH", default_value = "python3")]
     pub python: PathBuf,
     /// Duet's repository, with the chat example, the SDK and the workers

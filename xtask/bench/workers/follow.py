@@ -1,4 +1,4 @@
-"""Measures streamed answers that one process follows with the SDK. See xtask/bench/README.md."""
+"""Measures streamed answers that one process follows with the SDK. See ../README.md."""
 
 import asyncio
 import statistics

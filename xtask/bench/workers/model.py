@@ -1,4 +1,4 @@
-"""Stands in for a language model. xtask/bench/src/compare/answers/text.rs checks its text.
+"""Stands in for a language model. ../src/compare/answers/text.rs checks its text.
 
 A question begins with the number of tokens, and with `streamed` or `plain`. The first token is the
 time at which the answer began, in microseconds, and the others follow from it.

@@ -1,4 +1,4 @@
-"""Common code of the scripts that xtask/bench/src/compare/scripted.rs runs for each system and round.
+"""Common code of the scripts that ../src/compare/scripted.rs runs for each system and round.
 
 A script gets its settings as JSON in its argument, and prints its report as JSON.
 """
@@ -19,7 +19,7 @@ from urllib.request import urlopen
 import psycopg
 
 WORKERS = Path(__file__).resolve().parent
-CHECKOUT = WORKERS.parent.parent
+CHECKOUT = WORKERS.parents[2]
 PR_SET_PDEATHSIG = 1
 
 

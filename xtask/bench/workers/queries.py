@@ -1,4 +1,4 @@
-"""Measures the CPU time of the statements in queries.sql. xtask/bench/README.md describes the method."""
+"""Measures the CPU time of the statements in queries.sql. ../README.md describes the method."""
 
 import ctypes
 import hashlib

@@ -1,4 +1,4 @@
-"""Measures searches, and what their indexes cost a write. xtask/bench/README.md describes the method."""
+"""Measures searches, and what their indexes cost a write. ../README.md describes the method."""
 
 import hashlib
 import itertools

@@ -1,4 +1,4 @@
-"""Measures jobs of ten steps that each write a row. xtask/bench/README.md describes the method."""
+"""Measures jobs of ten steps that each write a row. ../README.md describes the method."""
 
 import os
 import select

@@ -3,11 +3,10 @@
 use super::{File, Finding};
 
 /// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
-/// first. The name of a crate is its directory, with `-` for `/`; `sdk/rust` is `duetdb`.
-/// Other crates use `types/server` as `types`, and `types` as `released`.
+/// first. Other crates use `types/server` as `types`, and `types` as `released`.
 const LAYERS: &[(&str, &str)] = &[
-    ("features", ""),
-    ("heap", ""),
+    ("sql/features", ""),
+    ("sql/heap", ""),
     ("types/server", ""),
     ("types", "types-server"),
     ("storage", "types"),
@@ -28,19 +27,30 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("raft", "types storage topics"),
     ("api", "released"),
-    ("wire", "types api"),
+    ("node/wire", "types api"),
     ("client", "released api"),
     ("sdk/rust", "client"),
-    ("service", "types storage topics sql raft wire"),
+    ("node/service", "types storage topics sql raft wire"),
     ("node/pg", "types sql wire service"),
     (
         "node",
         "heap types storage topics sql raft wire client service node-pg",
     ),
     ("cluster-tests", "api client"),
-    ("bench", "api client"),
-    ("fuzz", "types storage topics sql raft wire"),
+    ("xtask/bench", "api client"),
+    ("xtask/fuzz", "types storage topics sql raft wire"),
     ("xtask", ""),
+];
+
+/// The crates whose name is not their directory with `-` for `/`.
+const NAMES: &[(&str, &str)] = &[
+    ("sql/features", "features"),
+    ("sql/heap", "heap"),
+    ("node/wire", "wire"),
+    ("node/service", "service"),
+    ("sdk/rust", "duetdb"),
+    ("xtask/bench", "bench"),
+    ("xtask/fuzz", "fuzz"),
 ];
 
 /// Directory of the programs that test drivers. They are not part of the workspace.
@@ -91,7 +101,6 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
         return;
     };
     for (line, dependency) in dependencies(file) {
-        let name_of = |layer: &str| layer.replace("sdk/rust", "duetdb").replace('/', "-");
         let is_named = |(layer, _): &(&str, &str)| name_of(layer) == dependency;
         let is_ours = dependency == "released" || LAYERS.iter().any(is_named);
         if is_ours && !allowed.split(' ').any(|used| used == dependency) {
@@ -99,7 +108,7 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
             findings.push(file.finding(line, message));
         }
         // The crate `features` has no code, so it only names libraries.
-        let is_foreign = |owners: &&[&str]| !owners.contains(&name) && name != "features";
+        let is_foreign = |owners: &&[&str]| !owners.contains(&name) && name != "sql/features";
         if let Some(owners) = owners(&dependency).filter(is_foreign) {
             let message = format!(
                 "only `{}` may depend on `{dependency}`",
@@ -115,6 +124,11 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
             findings.push(file.finding(line, message));
         }
     }
+}
+
+fn name_of(layer: &str) -> String {
+    let named = NAMES.iter().find(|(directory, _)| *directory == layer);
+    named.map_or_else(|| layer.replace('/', "-"), |(_, name)| (*name).to_owned())
 }
 
 fn owners(dependency: &str) -> Option<&'static [&'static str]> {
@@ -188,7 +202,7 @@ fn frozen_types(file: &File, findings: &mut Vec<Finding>) {
         .iter()
         .any(|of| file.path.starts_with(of));
     let library = match file.crate_directory() {
-        "wire" => "api",
+        "node/wire" => "api",
         "node" if !is_client => "client",
         _ => return,
     };
@@ -233,6 +247,20 @@ mod tests {
         let says = ["3: `cluster-tests` must not depend on `node`"];
         let text = format!("[package]\n{text}");
         assert_findings(&check_one("cluster-tests/Cargo.toml", &text), &says);
+    }
+
+    #[test]
+    fn a_crate_inside_another_has_its_own_rules() {
+        let text = "[dependencies]\nservice.workspace = true\nbench.workspace = true\n";
+        let says = ["on `service`", "on `bench`"];
+        assert_findings(&check_one("xtask/fuzz/Cargo.toml", text), &says);
+        for path in [
+            "node/service/build.rs",
+            "xtask/fuzz/tests/a.rs",
+            "xtask/bench/src/a.rs",
+        ] {
+            assert_findings(&check_one(path, "use axum::Router;"), &["only `node`"]);
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl File {
 
     /// Returns the directory of the file's crate, which may be inside that of another crate.
     fn crate_directory(&self) -> &str {
-        let ends = ["/src/", "/Cargo.toml"];
+        let ends = ["/src/", "/tests/", "/build.rs", "/Cargo.toml"];
         let split = ends.iter().find_map(|end| self.path.split_once(end));
         split.map_or(self.top(), |(directory, _)| directory)
     }

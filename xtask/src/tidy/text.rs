@@ -241,7 +241,7 @@ fn apply(file: &File, findings: &mut Vec<Finding>) {
 
 /// Finds code that reads rows past [`ROW_READER`], and so would show hidden ones.
 fn row_doors(file: &File, findings: &mut Vec<Finding>) {
-    let is_checked = ["sql", "service", "node"].contains(&file.top());
+    let is_checked = ["sql", "node"].contains(&file.top());
     if !is_checked || is_test_file(file) || file.path == ROW_READER {
         return;
     }

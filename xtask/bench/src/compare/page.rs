@@ -11,7 +11,7 @@ const JOBS: &str = "\
 ## Jobs
 
 A client inserts a question of 200 bytes. A worker leases its message, and commits an answer with
-the acknowledgement. [xtask/bench/README.md](../bench/README.md#jobs) says how each system does that.
+the acknowledgement. [The method](../xtask/bench/README.md#jobs) says how each system does that.
 ";
 
 const WRITES: &str = "\

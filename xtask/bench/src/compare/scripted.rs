@@ -1,5 +1,5 @@
-//! Runs the parts that a script in `xtask/bench/workers` measures, because their clients are in Python or
-//! TypeScript. This module starts the servers, and makes tables of the printed figures.
+//! Runs the parts that a script in `xtask/bench/workers` measures, because their clients are in
+//! Python or TypeScript. This module starts the servers, and makes tables of the printed figures.
 
 use std::fs;
 use std::process::Stdio;

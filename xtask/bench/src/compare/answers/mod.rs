@@ -114,8 +114,8 @@ async fn measure(
     steps(&chat, redis::NAME, version, answers, &processes).await
 }
 
-/// Starts a script of `xtask/bench/workers`, and waits until it has connected. Prints the ids of all
-/// processes, for a profiler.
+/// Starts a script of `xtask/bench/workers`, and waits until it has connected. Prints the ids of
+/// all processes, for a profiler.
 async fn start_worker(
     servers: &mut Servers,
     args: &AnswerArgs,

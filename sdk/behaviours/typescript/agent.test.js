@@ -447,7 +447,7 @@ describe("agents", { concurrency: 3, timeout: 120_000 }, () => {
 
   test("the_agent_of_the_manual_runs_only_approved_tools", async (t) => {
     const { root, alice, ns } = await setUp(0, { policies: true });
-    const page = readFileSync(new URL("../../../docs/ai-sdk.md", import.meta.url), "utf8");
+    const page = readFileSync(new URL("../../../docs/chat-agent.md", import.meta.url), "utf8");
     const code = /```ts\n(.*?)```/s.exec(page)[1].replace(/^import .*/gm, "");
     const worker = (topic, group, handler) => ({
       run: () => work(t, root, handler, { topic, group }),

@@ -131,12 +131,13 @@ them and wrote the page:
 - **Clients**: each has one connection and sends its next request after the response.
 - **Durability**: an acknowledged write is on the disks of a majority, unless the name of the system
   says that it is not synced.
-- **Values**: medians of {} rounds, each with new servers and another order of the systems. A step
-  takes {} s after a warm-up of {} s. [performance.json](performance.json) has all results.
+- **Rounds**: {}. Each round has new servers and another order of the systems.
+- **Values**: the median over the rounds. A measurement takes {} s after a warm-up of {} s.
+  [performance.json](performance.json) has all results.
 - **CPU**: time per operation, of all servers together and of the clients.
 
-[Performance](performance.md#reading-the-comparison) says how far the values can be compared and
-what limits Duet's speed. It also has the jobs with steps, the streamed answers and the searches.
+[Performance](performance.md) names the measured build, and says how far the values can be compared
+and what limits Duet's speed.
 ",
         results.date,
         results.command,
@@ -168,8 +169,8 @@ fn delivery(rounds: &[Delivery]) -> String {
 ## From the commit to the consumer
 
 Clients insert {} rows per second at Duet's leader. One consumer of a group waits for their
-messages, and acknowledges them before it asks for more. A message that arrives before the response
-to its `INSERT` took 0 ms since then.
+messages, and acknowledges them before it asks for more. In the first row, a message that arrives
+before the response to its `INSERT` counts as 0 ms.
 
 | time until the message arrives | p50 ms | p99 ms |
 |---|---|---|
@@ -464,7 +465,7 @@ mod tests {
             "On 2026-01-31, this command measured\nthem and wrote the page:\n\n```sh\n\
              cargo xtask bench\n```\n",
             "- **Machine**: 2 cores (Model), ext4. Clients",
-            "medians of 3 rounds",
+            "- **Rounds**: 3. Each round",
             "| clients | Duet, at the leader | etcd |\n|---|---|---|\n| 1 | 200/s | 200/s |\n\
              | 16 | 3,200/s | 3,200/s |\n",
             "| 1 | etcd | 1.25 | 12.50 | 330 | 20 |\n\

@@ -119,7 +119,7 @@ impl Report {
         format!(
             "{table}\nAnswers of {} tokens, {} at once except in the last row, which tried \
              up to {}.\n\
-             Medians of {} rounds, with the lowest and the highest value.\n\
+             Rounds: {}. Values are medians, with the lowest and the highest in brackets.\n\
              Measured on {} with {}.\n",
             self.tokens,
             levels.first().unwrap_or(&0),

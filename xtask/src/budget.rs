@@ -16,7 +16,7 @@ use anyhow::{Context, Result};
 /// The committed figures of the gate, relative to the root.
 pub const FILE: &str = ".ci/budget.txt";
 const HEADING: &str = "\
-# The gate's figures, in units of a fixed piece of work; see docs/testing/gate.md.
+# The gate's figures, in units of a fixed piece of work; see docs/testing.md.
 # `budget` is the CPU time that all tests of the gate may take together.
 ";
 /// Number of tests in the list of those that have grown most.

@@ -8,7 +8,8 @@
 #[cfg(all(feature = "planted", not(debug_assertions)))]
 compile_error!("the feature `planted` plants bugs: no release build may have it");
 
-/// A bug that can be planted. `docs/testing.md` names the check that must detect each of them.
+/// A bug that can be planted. `cluster-tests/src/chaos/planted/mod.rs` names the check for each
+/// one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// The log is never synced.

@@ -2,7 +2,8 @@
 //! users go on chatting.
 //!
 //! A wrong result ends the program with a panic. The exit code is 1 if a step has read, logged or
-//! allocated more than its job needs. docs/testing/age.md explains the steps and the output.
+//! allocated more than its job needs. docs/testing/measurements.md explains the steps and the
+//! output.
 
 mod chat;
 mod content;

@@ -10,7 +10,7 @@ use tokio::process::Command;
 
 use crate::sdk::{interpreter, root};
 
-/// The second version of docs/new-project.md, without its `UPDATE`: a test's node has no rows.
+/// The second version of docs/migrations.md, without its `UPDATE`: a test's node has no rows.
 const SECOND_VERSION: &str = "ALTER TABLE chat.todos ADD COLUMN task TEXT;
                               ALTER TABLE chat.todos DROP COLUMN title;";
 

@@ -100,7 +100,7 @@ async fn a_sample_has_the_same_results_with_quoted_names() {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 22] = [
+const PAGES: [&str; 20] = [
     "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
@@ -109,12 +109,10 @@ const PAGES: [&str; 22] = [
     "docs/policies.md",
     "docs/sql/clients.md",
     "docs/sql/every-user.md",
-    "docs/sql/functions.md",
     "docs/memory-tables.md",
     "docs/sql/queries.md",
     "docs/sql/schema.md",
-    "docs/sql/search-indexes.md",
-    "docs/sql/text-search.md",
+    "docs/sql/search.md",
     "docs/sql/topic-statements.md",
     "docs/sql/transactions.md",
     "docs/sql/triggers.md",

@@ -208,7 +208,7 @@ describe("collections", { concurrency: true }, () => {
   });
 
   test("waiting_commits_are_merged", async (t) => {
-    const COMMITS = 1050;
+    const COMMITS = 210;
     const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT); INSERT INTO a VALUES (1, 0), (2, 0);
       CREATE TABLE b (id INT PRIMARY KEY, n INT); INSERT INTO b VALUES (1, 0), (2, 0)`;
     let [isKnown, writes] = [undefined, 0];

@@ -11,7 +11,7 @@ import { Table } from "./table.js";
 import type { Commit, View } from "./view.js";
 
 /** The number of commits that can wait for other feeds before the older ones are merged. */
-const MAX_WAITING = 1000;
+const MAX_WAITING = 200;
 
 export interface CollectionOptions extends Query {
   /** Keeps the client's collections connected in a hidden tab. */

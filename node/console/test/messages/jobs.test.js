@@ -6,7 +6,14 @@ import { after, before, test } from "node:test";
 import { Reject } from "duetdb";
 
 import { launchBrowser } from "../../../../sdk/typescript/test/chromium.js";
-import { gate, PASSWORD, setUp, until, URLS, work } from "../../../../sdk/typescript/test/harness.js";
+import {
+  gate,
+  PASSWORD,
+  setUp,
+  until,
+  URLS,
+  work,
+} from "../../../../sdk/typescript/test/harness.js";
 import {
   go,
   inspect,

@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
-use service::reserve::{ReservedConnection, limit_for};
+use service::capacity::reserve::{ReservedConnection, limit_for};
 use tokio::net::{TcpListener, TcpStream};
 use types::schema::Role;
 

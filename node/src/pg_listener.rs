@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use node_pg::{Server, refuse, stopped};
-use service::admission::Admission;
-use service::reserve;
-use service::share::{self, Shares};
+use service::capacity::reserve;
+use service::capacity::share::{self, Shares};
+use service::requests::admission::Admission;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

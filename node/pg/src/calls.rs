@@ -7,12 +7,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use service::admission::{Admission, Edge};
 use service::auth::founding::ROOT;
-use service::call::{Call, Caller, Reply};
-use service::handler::Handler;
-use service::operation::Operation;
-use service::slots::Slot;
+use service::capacity::slots::Slot;
+use service::requests::admission::{Admission, Edge};
+use service::requests::call::{Call, Caller, Reply};
+use service::requests::handler::Handler;
+use service::requests::operation::Operation;
 use service::sql::{BoundStatement, Sql};
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
@@ -83,7 +83,7 @@ impl Client {
         edge.is_some_and(|edge| edge.dispatcher.sql().carries_types())
     }
 
-    /// Admits a call of this client, see [`service::admission::Admission::admit_in_session`].
+    /// Admits a call of this client, see [`service::requests::admission::Admission::admit_in_session`].
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
         let user = Some(self.caller.user.as_str());
         self.admission

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireFrontendMessage;
 use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec};
-use service::share::Share;
+use service::capacity::share::Share;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_util::codec::{Framed, FramedParts};
 use types::limits::{AUTH_BODY_MAX_BYTES, BODY_SMALL_BYTES};
@@ -255,7 +255,7 @@ mod tests {
     use std::pin::pin;
 
     use pgwire::api::{ClientInfo, DefaultClient, PgWireConnectionState};
-    use service::share::Shares;
+    use service::capacity::share::Shares;
     use tokio::io::AsyncWriteExt;
     use tokio::net::{TcpListener, TcpStream};
 

@@ -203,7 +203,7 @@ fn missing(name: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use service::share::Shares;
+    use service::capacity::share::Shares;
 
     use super::*;
     use crate::limits::PG_CONNECTION_BYTES;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use service::handler::Handler;
+use service::requests::handler::Handler;
 use service::sql::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep, locks_lost};
 use sql::statement::AdvisoryAction;
 use tokio::sync::watch;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use service::share::{NoShare, Share, Shares};
+use service::capacity::share::{NoShare, Share, Shares};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::limits::PG_CONNECTION_BYTES;

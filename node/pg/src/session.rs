@@ -25,10 +25,10 @@ use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::response::TransactionStatus;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use service::call::{Call, Reply};
-use service::deadline::Deadline;
-use service::handler::Handler;
-use service::share::Shares;
+use service::capacity::share::Shares;
+use service::requests::call::{Call, Reply};
+use service::requests::deadline::Deadline;
+use service::requests::handler::Handler;
 use service::sql::{
     BeginLoad, BeginTransaction, BoundStatement, Describe, DescribeRequest, Described, LoadRequest,
 };
@@ -716,8 +716,8 @@ impl Session {
         })?;
         let reply = self.serve(state, call, deadline_ms, extension_ms).await?;
         let response = match reply.body {
-            service::call::Body::Results(response) => *response,
-            service::call::Body::Json(_) => answer(&reply)?,
+            service::requests::call::Body::Results(response) => *response,
+            service::requests::call::Body::Json(_) => answer(&reply)?,
         };
         // The response is in memory now and is sent immediately, so its messages count as
         // delivered.

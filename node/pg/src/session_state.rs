@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
-use service::session::ClientSession;
+use service::requests::session::ClientSession;
 use sql::names::quoted;
 use sql::parse::SetConfigColumn;
 use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, switch, timeout_ms};

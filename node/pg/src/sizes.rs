@@ -54,7 +54,7 @@ impl Sizes {
 
 #[cfg(test)]
 mod tests {
-    use service::share::Shares;
+    use service::capacity::share::Shares;
 
     use super::*;
     use crate::limits::PG_CONNECTION_BYTES;

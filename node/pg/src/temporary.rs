@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use service::handler::Handler;
+use service::requests::handler::Handler;
 use service::sql::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};
 use tokio::task::AbortHandle;
 use types::Result;

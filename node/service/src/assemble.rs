@@ -6,27 +6,27 @@ use std::time::Duration;
 use sql::{Catalog, Entropy, Inject, Planner, QueryDisk, QueryEngine};
 use types::ids::NodeId;
 
-use crate::access::Accounts;
 use crate::auth::AuthService;
+use crate::auth::access::Accounts;
 use crate::auth::passwords::{Hasher, PasswordWork};
 use crate::auth::providers::Providers;
-use crate::background::Background;
-use crate::backup::BackupService;
 use crate::cluster::ClusterService;
-use crate::consensus::Consensus;
-use crate::counters::Metrics;
-use crate::digest::DigestService;
-use crate::dispatch::Dispatcher;
+use crate::cluster::readiness::Readiness;
 use crate::files::{FileService, FileSettings};
-use crate::forward::Forwarder;
-use crate::inject::{ClusterFacts, Ids};
 use crate::jobs::JobService;
 use crate::live::LiveService;
-use crate::readiness::Readiness;
-use crate::relay::Relay;
-use crate::services::Services;
+use crate::live::relay::Relay;
+use crate::requests::counters::Metrics;
+use crate::requests::dispatch::Dispatcher;
+use crate::requests::forward::Forwarder;
+use crate::requests::services::Services;
+use crate::sql::inject::{ClusterFacts, Ids};
 use crate::sql::{Planning, Spills, SqlService};
+use crate::state::backup::BackupService;
+use crate::state::consensus::Consensus;
+use crate::state::digest::DigestService;
 use crate::topics::TopicService;
+use crate::upkeep::background::Background;
 
 /// The settings of the services.
 pub struct Settings {

@@ -18,7 +18,7 @@ use raft::apply::apply_entry;
 use raft::codec;
 use raft::type_config::{LeaderId, LogEntry, LogId, Payload, Proposal};
 use service::auth::passwords::{Hasher, PasswordWork};
-use service::inject::{ClusterFacts, Ids};
+use service::sql::inject::{ClusterFacts, Ids};
 use sql::Param;
 use sql::{Catalog, Entropy, Inject, Planner, QueryEngine, Session, Statement, Transaction};
 use storage::rocks::RocksEngine;

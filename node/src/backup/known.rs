@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 
-use service::backup::short_id;
+use service::state::backup::short_id;
 
 use super::error::BackupError;
 use super::manifest::{Manifest, PartRecord};

@@ -2,7 +2,7 @@
 
 use client::Part;
 use client::api::backup::PartContent;
-use service::backup::part_id;
+use service::state::backup::part_id;
 use types::limits::BACKUP_PART_MAX_BYTES;
 
 use super::error::BackupError;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chrono::Utc;
-use service::backup::BackupService;
+use service::state::backup::BackupService;
 use tokio::time::Instant;
 
 use super::error::BackupError;

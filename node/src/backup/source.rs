@@ -3,7 +3,7 @@
 use client::api::ReceivedError;
 use client::api::backup::FinishedBackup;
 use client::{BackupStream, Client, Error};
-use service::backup::{BackupRequest, BackupService};
+use service::state::backup::{BackupRequest, BackupService};
 
 /// The cluster whose state or log is copied, with the [`BackupRequest::max_rate_mib`].
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use futures::StreamExt;
-use service::backup::{BACKUP, BackupRequest, BackupStream};
+use service::state::backup::{BACKUP, BackupRequest, BackupStream};
 use tokio_stream::wrappers::ReceiverStream;
 use types::{Error, ErrorCode, Result};
 use wire::backup::KnownParts;

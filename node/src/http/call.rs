@@ -7,12 +7,12 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use service::call::{Call, Reply, new_request};
-use service::deadline::Deadline;
-use service::handler::{Handler, OpensStream};
-use service::operation::{ErrorShape, Operation};
-use service::session::ClientSession;
-use service::slots::Slot;
+use service::capacity::slots::Slot;
+use service::requests::call::{Call, Reply, new_request};
+use service::requests::deadline::Deadline;
+use service::requests::handler::{Handler, OpensStream};
+use service::requests::operation::{ErrorShape, Operation};
+use service::requests::session::ClientSession;
 use service::sql::{Commits, Sql};
 use types::limits::{
     AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, BODY_SMALL_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
@@ -376,7 +376,7 @@ mod tests {
     use futures::StreamExt;
     use service::auth::Login;
 
-    use service::slots::Slots;
+    use service::capacity::slots::Slots;
 
     use super::*;
 
@@ -403,7 +403,7 @@ mod tests {
         mut body: Body,
         deadline: Instant,
     ) -> Option<ErrorCode> {
-        let roles = service::reserve::Roles::new(|_| types::schema::Role::Service);
+        let roles = service::capacity::reserve::Roles::new(|_| types::schema::Role::Service);
         let mut slot = Slots::new(&roles).of_user("alice").expect("a free slot");
         let read = read_body(&incoming(operation), &mut body, &mut slot, deadline).await;
         read.err().map(|error| error.code)

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any, get};
-use service::operation::ErrorShape;
+use service::requests::operation::ErrorShape;
 use sha2::{Digest, Sha256};
 use types::{Error, ErrorCode};
 

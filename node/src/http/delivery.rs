@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use service::delivery::OnUndelivered;
+use service::requests::delivery::OnUndelivered;
 
 /// Returns the same body. The action of `undelivered` runs if the body is dropped before any part
 /// of it was taken for sending.

@@ -17,11 +17,11 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Body as HttpBody;
 use multer::{Field, Multipart};
 use serde_json::value::{RawValue, to_raw_value};
-use service::call::Call;
-use service::consensus::too_late;
-use service::dispatch::Dispatcher;
+use service::capacity::slots::{Pace, Slot};
 use service::files::Upload;
-use service::slots::{Pace, Slot};
+use service::requests::call::Call;
+use service::requests::dispatch::Dispatcher;
+use service::state::consensus::too_late;
 use tokio::sync::Notify;
 use types::limits::{
     BODY_MAX_BYTES, BODY_SMALL_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES,

@@ -7,15 +7,15 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::HeaderValue;
 use axum::response::Response;
-pub use service::admission::Edge;
-use service::admission::{Admission, Arrival, Credential, STARTING};
-use service::call::{Call, Reply};
+use service::capacity::slots::Slot;
 use service::cluster::{self, ClusterHealth};
-use service::counters::Metrics;
 use service::files::Submitted;
-use service::handler::Handler;
-use service::operation::{ErrorShape, QueryBody};
-use service::slots::Slot;
+pub use service::requests::admission::Edge;
+use service::requests::admission::{Admission, Arrival, Credential, STARTING};
+use service::requests::call::{Call, Reply};
+use service::requests::counters::Metrics;
+use service::requests::handler::Handler;
+use service::requests::operation::{ErrorShape, QueryBody};
 use types::{Error, ErrorCode, limits};
 use wire::headers::Consistency;
 
@@ -352,7 +352,7 @@ mod tests {
     use axum::http::{HeaderMap, HeaderValue};
     use http_body_util::BodyExt;
     use service::auth::Login;
-    use service::operation::Operation;
+    use service::requests::operation::Operation;
     use wire::headers;
 
     use super::*;

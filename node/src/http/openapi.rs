@@ -3,13 +3,13 @@
 //! It is derived from the operations and from the types of their requests and responses. Routes
 //! that belong to no operation, such as `/health`, are described here.
 
-use service::backup::BACKUP;
 use service::files::DOWNLOAD;
-use service::handler::{Handler, OpensStream, Schemas, schemas};
 use service::live::{FOLLOW_ROWS, FOLLOW_TABLES, TablesStreamRequest};
-use service::operation::{Access, BodyFrom, ErrorShape, Method, Operation, Retry, Route};
-use service::operations::{self, Entry};
+use service::requests::handler::{Handler, OpensStream, Schemas, schemas};
+use service::requests::operation::{Access, BodyFrom, ErrorShape, Method, Operation, Retry, Route};
+use service::requests::operations::{self, Entry};
 use service::sql::{Commits, Sql};
+use service::state::backup::BACKUP;
 use service::topics::STREAM;
 use types::limits;
 use utoipa::openapi::header::{Header, HeaderBuilder};

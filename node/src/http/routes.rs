@@ -1,4 +1,4 @@
-//! The HTTP routes. Most are derived from the operations in [`service::operations`]; the others are
+//! The HTTP routes. Most are derived from the operations in [`service::requests::operations`]; the others are
 //! about the node itself.
 
 use std::net::SocketAddr;
@@ -11,8 +11,10 @@ use axum::http::{HeaderMap, StatusCode, Version, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, get, on, post};
-use service::operation::{BodyFrom, ErrorShape, Method, Operation, QueryBody, ReadQuery, Route};
-use service::operations;
+use service::requests::operation::{
+    BodyFrom, ErrorShape, Method, Operation, QueryBody, ReadQuery, Route,
+};
+use service::requests::operations;
 use types::{Error, ErrorCode};
 use wire::paths;
 

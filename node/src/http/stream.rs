@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use futures::Stream;
-use service::readiness::Readiness;
+use service::cluster::readiness::Readiness;
 use service::topics::{MessageStream, STREAM, stream_query};
 use types::{Error, ErrorCode};
 use wire::headers;

@@ -5,8 +5,8 @@ use axum::body::Bytes;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::json;
+use service::capacity::share::Share;
 use service::live::{Column, Event, Events, Row};
-use service::share::Share;
 use types::Error;
 
 /// The text of events. Its memory counts until the connection has written it.

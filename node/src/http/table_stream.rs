@@ -12,12 +12,12 @@ use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::Response;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use service::admission::Credential;
+use service::cluster::readiness::Readiness;
 use service::live::{
     FOLLOW_ROWS, FOLLOW_TABLES, FollowQuery, Opening, SubscribeRequest, TableSubscription,
     TablesStreamQuery, TablesStreamRequest, Together,
 };
-use service::readiness::Readiness;
+use service::requests::admission::Credential;
 use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use types::ids::LogIndex;

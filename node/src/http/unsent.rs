@@ -4,8 +4,8 @@ use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::response::Response;
 use futures::{TryStreamExt, stream};
-use service::admission::Edge;
-use service::call::{self, Reply};
+use service::requests::admission::Edge;
+use service::requests::call::{self, Reply};
 use types::limits::BODY_SMALL_BYTES;
 
 use super::call::{Incoming, response, response_with};

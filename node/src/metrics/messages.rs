@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use service::inject::group_row;
+use service::sql::inject::group_row;
 use sql::Catalog;
 use sql::query::GroupRow;
 use storage::{Read, Result};

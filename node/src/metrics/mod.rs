@@ -1,7 +1,7 @@
 //! `GET /metrics`: the metrics of this node, for Prometheus.
 //!
 //! [`text`] writes the text format, and each other file writes the metrics of one subject. The
-//! counters that requests increase are in [`service::counters`].
+//! counters that requests increase are in [`service::requests::counters`].
 
 mod backup;
 mod certificates;
@@ -20,11 +20,11 @@ mod deploy_tests;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use service::consensus::Consensus;
-use service::counters::Metrics;
-use service::dispatch::Dispatcher;
-use service::readiness::Readiness;
-use service::slots::Slots;
+use service::capacity::slots::Slots;
+use service::cluster::readiness::Readiness;
+use service::requests::counters::Metrics;
+use service::requests::dispatch::Dispatcher;
+use service::state::consensus::Consensus;
 use sql::Catalog;
 use tokio::sync::{Mutex, watch};
 use types::{Error, ErrorCode};
@@ -158,8 +158,12 @@ impl Sources {
                 let overdue = service::jobs::overdue(&self.catalog, &*state, now);
                 self.consensus.stored(overdue)
             })?;
-            let last = self.consensus.checked(service::backup::last(&*state))?;
-            let archive = self.consensus.checked(service::backup::archive(&*state))?;
+            let last = self
+                .consensus
+                .checked(service::state::backup::last(&*state))?;
+            let archive = self
+                .consensus
+                .checked(service::state::backup::archive(&*state))?;
             backup::render(&mut text, last.as_ref(), archive.as_ref(), &self.backups);
         }
         process::render(&mut text);

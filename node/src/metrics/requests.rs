@@ -1,6 +1,6 @@
 //! Metrics about requests and statements.
 
-use service::counters::Metrics;
+use service::requests::counters::Metrics;
 
 use super::text::{Family, Text, Unit};
 
@@ -49,7 +49,7 @@ pub struct InFlight {
     /// Subscriptions to rows.
     pub subscriptions: usize,
     /// The rows of tables in memory.
-    pub memory_tables: service::relay::Usage,
+    pub memory_tables: service::live::relay::Usage,
 }
 
 /// Writes the metrics about requests.

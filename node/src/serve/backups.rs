@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use service::auth::founding;
-use service::backup::BackupService;
-use service::consensus::Consensus;
+use service::state::backup::BackupService;
+use service::state::consensus::Consensus;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

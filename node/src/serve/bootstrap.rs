@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 use service::auth::founding::{self, ROOT};
 use service::auth::{change, write};
-use service::call::CallFailure;
-use service::consensus::Consensus;
+use service::requests::call::CallFailure;
+use service::state::consensus::Consensus;
 use storage::keys;
 use types::command::{Change, CommandKind, Envelope, Expectation, RegisterNode};
 use types::outcome::{Outcome, Rejection};
@@ -48,7 +48,7 @@ pub async fn ensure(
                 let mut leadership = consensus.leadership_watch();
                 let changed = tokio::time::timeout_at(deadline.into(), leadership.changed()).await;
                 if matches!(changed, Ok(Err(_))) {
-                    return Err(service::consensus::stopping());
+                    return Err(service::state::consensus::stopping());
                 }
             }
             // The next iteration reads the state to find out whether the entry was written.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Raft, Role, Status};
-use service::inject::ClusterFacts;
+use service::sql::inject::ClusterFacts;
 use sql::query::ClusterRow;
 
 /// Interval between two status requests to the members.

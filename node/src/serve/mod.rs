@@ -21,14 +21,14 @@ use raft::{Certificates, Member, Options, Raft, Removed, Report, RpcService, Sto
 use service::Settings;
 use service::auth::documents::Documents;
 use service::auth::providers::Providers;
-use service::background::Background;
-use service::consensus::Consensus;
-use service::counters::Metrics;
-use service::fatal::{self, FatalReporter};
+use service::cluster::readiness::Readiness;
 use service::files::{self, FileSettings};
-use service::forward::{self, Forwarded};
-use service::inject::ClusterFacts;
-use service::readiness::Readiness;
+use service::requests::counters::Metrics;
+use service::requests::forward::{self, Forwarded};
+use service::sql::inject::ClusterFacts;
+use service::state::consensus::Consensus;
+use service::state::fatal::{self, FatalReporter};
+use service::upkeep::background::Background;
 use sql::{Catalog, QueryDisk};
 use storage::chunks::ChunkStore;
 use tokio::net::TcpListener;
@@ -348,7 +348,7 @@ fn serve_rpc(
     runtime: &tokio::runtime::Handle,
 ) -> oneshot::Sender<()> {
     let files = files::service(forwarded.clone(), service.authenticator());
-    let relay = service::relay::service(forwarded.clone(), service.authenticator());
+    let relay = service::live::relay::service(forwarded.clone(), service.authenticator());
     let forward = forward::service(forwarded, service.authenticator());
     let (stop, stopped) = oneshot::channel::<()>();
     runtime.spawn(async move {

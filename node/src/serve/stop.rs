@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use raft::{Raft, Role};
-use service::readiness::Readiness;
+use service::cluster::readiness::Readiness;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::http::Serving;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use pgwire::error::PgWireError;
-use service::call::Call;
+use service::requests::call::Call;
 use service::topics::{ArrivalsRequest, STREAM};
 use sql::statement::{Discarded, SessionStatement};
 use types::{Error, Result};

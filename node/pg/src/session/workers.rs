@@ -7,7 +7,7 @@
 //! the messages, and is not affected by a change of the leader in between.
 
 use serde_json::json;
-use service::handler::Handler;
+use service::requests::handler::Handler;
 use service::sql::BeginTransaction;
 use types::Result;
 use types::limits::DEADLINE_DEFAULT_MS;

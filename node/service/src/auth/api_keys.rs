@@ -14,11 +14,13 @@ use wire::{auth as body, paths};
 
 use super::key_texts::KeyText;
 use super::{AuthService, change, write};
-use crate::call::{Call, CallFailure, Reply};
-use crate::consensus::View;
-use crate::handler::{CallContext, ClientRequest, Handler, HandlerResult, Json, NoBody, Request};
 use crate::limits::API_KEYS_MAX;
-use crate::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
+use crate::requests::call::{Call, CallFailure, Reply};
+use crate::requests::handler::{
+    CallContext, ClientRequest, Handler, HandlerResult, Json, NoBody, Request,
+};
+use crate::requests::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::View;
 
 const MANAGE: Access = Access::Role(Role::Dba, "manage API keys");
 

@@ -9,12 +9,12 @@ use types::{ErrorCode, Result};
 use super::AuthService;
 use super::key_texts::KeyText;
 use super::tokens::{TokenType, invalid};
-use crate::call::Caller;
-use crate::consensus::View;
+use crate::requests::call::Caller;
+use crate::state::consensus::View;
 
 impl AuthService {
     /// Returns the user that a token belongs to, or none if finding that out may take long. Does
-    /// not check that the user still exists: [`crate::access::Accounts`] does that when it looks up
+    /// not check that the user still exists: [`crate::auth::access::Accounts`] does that when it looks up
     /// the account.
     pub fn known_caller(
         &self,

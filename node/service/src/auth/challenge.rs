@@ -12,7 +12,7 @@ use super::passwords::Asker;
 use super::scram::Verifier;
 use super::tokens::credentials;
 use super::{AuthService, issue_time};
-use crate::call::Caller;
+use crate::requests::call::Caller;
 
 /// The data with which a client proves its password, and the server checks the proof.
 pub struct Challenge {

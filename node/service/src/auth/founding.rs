@@ -3,7 +3,7 @@
 use storage::{Read, keys};
 use types::schema::ClusterRecord;
 
-use crate::fatal::{self, Fatal};
+use crate::state::fatal::{self, Fatal};
 
 /// The first user, created with the cluster.
 pub const ROOT: &str = "root";

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use types::api_key::ApiKey;
 use types::schema::User;
 
-use crate::call::Caller;
+use crate::requests::call::Caller;
 
 const PREFIX: &str = "duet_";
 

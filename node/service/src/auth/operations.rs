@@ -4,9 +4,9 @@ use wire::{auth as body, paths};
 
 use super::AuthService;
 use super::tokens::FileAddress;
-use crate::call::Reply;
-use crate::handler::{CallContext, Handler, HandlerResult, Json, NoBody};
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::call::Reply;
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json, NoBody};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Checks a user's password and returns tokens.
 pub struct Login;

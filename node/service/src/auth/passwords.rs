@@ -17,8 +17,8 @@ use types::schema::ScramVerifier;
 use types::{Error, ErrorCode, Result};
 
 use super::scram;
+use crate::capacity::share::{self, Share, Shares, Turns};
 use crate::limits::{PASSWORDS_AT_ONCE, PASSWORDS_WAITING_MAX, WRONG_PROOF_MS};
-use crate::share::{self, Share, Shares, Turns};
 
 /// The hashes of a password in a user's record.
 #[derive(Clone, Debug, Default)]

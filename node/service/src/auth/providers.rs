@@ -20,10 +20,10 @@ use self::purpose::Purpose;
 use self::refusals::Refusals;
 use super::documents::Documents;
 use super::tokens::{ISSUER, invalid};
-use crate::call::Caller;
 use crate::limits::{
     PROVIDER_KEYS_FRESH_MS, PROVIDER_KEYS_STALE_MS, PROVIDER_PAUSE_MS, PROVIDER_TOKEN_MAX_BYTES,
 };
+use crate::requests::call::Caller;
 
 const FRESH: Duration = Duration::from_millis(PROVIDER_KEYS_FRESH_MS);
 const STALE: Duration = Duration::from_millis(PROVIDER_KEYS_STALE_MS);

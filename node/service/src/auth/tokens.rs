@@ -8,7 +8,7 @@ use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
 
 use super::hs256;
-use crate::call::Caller;
+use crate::requests::call::Caller;
 
 /// Value of the `iss` claim.
 pub const ISSUER: &str = "duet";

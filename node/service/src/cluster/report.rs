@@ -4,7 +4,7 @@ use raft::MemberStatus;
 use types::schema::Role;
 use wire::cluster::{ClusterReport, Member, MemberRole, NameList, SnapshotTransfer};
 
-use crate::quorum;
+use crate::cluster::quorum;
 
 /// Returns the cluster's status as far as a user with this role may see it.
 pub fn of(status: &raft::Status, role: Role, archived_seconds_ago: Option<u64>) -> ClusterReport {

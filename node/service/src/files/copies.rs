@@ -18,8 +18,8 @@ use super::FileService;
 use super::repair::{Chunk, remove_failed};
 use super::threads::has_name;
 use super::wire::{DiscardRequest, Done, GetRequest, GetResponse, PutRequest};
-use crate::consensus::{disk_full, stopping};
 use crate::limits;
+use crate::state::consensus::{disk_full, stopping};
 
 /// gRPC paths of the calls that store, return and remove chunks.
 const PUT: &str = "/duet.node.v1.Files/Put";

@@ -15,9 +15,9 @@ use utoipa::IntoParams;
 
 use super::{Chunk, FileService};
 use crate::auth::tokens::FileAddress;
-use crate::call::Call;
-use crate::handler::{CallContext, OpensStream};
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::call::Call;
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::sql::{RequestState, catch_panic};
 
 /// Downloads a file, see [`DownloadRequest`].

@@ -37,8 +37,8 @@ use types::ids::LogIndex;
 use types::limits;
 
 use self::threads::FileThreads;
-use crate::consensus::Consensus;
 use crate::sql::{Planning, StatementThreads};
+use crate::state::consensus::Consensus;
 
 pub(crate) use self::bucket::place_in;
 pub use self::bucket::{BUCKET_TIMEOUT, Bucket, Buckets, Hold};

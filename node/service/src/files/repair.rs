@@ -26,8 +26,8 @@ use super::FileService;
 use super::bucket::steps::{Motion, may_release};
 use super::copies::Fetched;
 use super::threads::NODE;
-use crate::consensus::stopping;
 use crate::limits;
+use crate::state::consensus::stopping;
 
 /// The result of comparing the chunks on the disk with the state.
 #[derive(Debug, Default, PartialEq, Eq)]

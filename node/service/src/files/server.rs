@@ -16,8 +16,8 @@ use super::wire::{
     DiscardRequest, Done, GetRequest, GetResponse, HeldResponse, ProbeRequest, ProbeResponse,
     PutRequest,
 };
-use crate::forward::Forwarded;
 use crate::limits;
+use crate::requests::forward::Forwarded;
 
 /// The generated gRPC server.
 #[expect(

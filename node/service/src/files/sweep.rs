@@ -28,9 +28,9 @@ use super::FileService;
 use super::index::Edit;
 use super::repair::{file_of, record};
 use super::uses::{HOLDERS, Tables};
-use crate::call::CallFailure;
-use crate::consensus::stopping;
 use crate::limits::{FILE_SWEEP_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::stopping;
 
 /// Timeout of a proposal. The next sweep repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

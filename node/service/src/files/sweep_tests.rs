@@ -7,8 +7,8 @@ use types::command::Envelope;
 
 use super::repair::record;
 use super::sweep::{Sweep, first_sweep};
-use crate::check::tests::rich::Database;
 use crate::limits::FILE_SWEEP_RECORDS;
+use crate::state::check::tests::rich::Database;
 
 const SCHEMA: &str = "
     CREATE NAMESPACE demo;
@@ -40,7 +40,10 @@ fn sweep(database: &mut Database, archived: Option<u64>) -> usize {
             database.apply(envelope);
         }
     }
-    assert_eq!(crate::check::state(database.state()).unwrap(), [""; 0]);
+    assert_eq!(
+        crate::state::check::state(database.state()).unwrap(),
+        [""; 0]
+    );
     sweep.records
 }
 

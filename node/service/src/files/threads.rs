@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use types::file::ChunkName;
 use types::{Error, ErrorCode, Result};
 
-use crate::consensus::stopping;
+use crate::capacity::share::Turns;
 use crate::limits;
-use crate::share::Turns;
+use crate::state::consensus::stopping;
 
 /// Timeout for reading or writing one chunk.
 const TIMEOUT: Duration = Duration::from_millis(limits::FILE_CHUNK_SEND_MAX_MS);

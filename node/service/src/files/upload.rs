@@ -24,9 +24,9 @@ use types::{Error, ErrorCode, Result};
 
 use super::FileService;
 use super::wire::{UploadedFile, UploadedFiles, voters};
-use crate::access::locked_out;
-use crate::consensus::stopping;
+use crate::auth::access::locked_out;
 use crate::limits::USER_FILES_FACTOR;
+use crate::state::consensus::stopping;
 
 /// The files of one request while they arrive. If this value is dropped, their chunks are removed
 /// again.
@@ -205,7 +205,7 @@ impl Upload {
         self.files.keys().map(String::as_str)
     }
 
-    /// Returns the value of [`crate::call::Call::files`] for the statement that refers to the
+    /// Returns the value of [`crate::requests::call::Call::files`] for the statement that refers to the
     /// files. A log entry may mention them from now on, so only [`Submitted::discard`] removes
     /// them.
     pub fn submit(mut self) -> (Bytes, Submitted) {

@@ -9,7 +9,7 @@ use types::file::{FileId, FileRecord};
 use types::ids::NodeId;
 use types::{Error, ErrorCode, Result};
 
-use crate::call::Call;
+use crate::requests::call::Call;
 
 /// Stores a chunk.
 #[derive(Clone, PartialEq, Message)]
@@ -156,7 +156,7 @@ pub fn uploaded(call: &Call, now: &[BTreeSet<NodeId>]) -> Result<Option<Uploads>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handler::Handler;
+    use crate::requests::handler::Handler;
     use crate::sql::Sql;
 
     #[test]

@@ -6,7 +6,7 @@ use sql::Firing;
 use types::outcome::Outcome;
 
 use super::{JobService, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
+use crate::requests::call::CallFailure;
 
 impl JobService {
     /// Proposes the next messages of the schedules that are due. Returns false if there are none.

@@ -10,8 +10,8 @@ use types::job::{Job, JobWork};
 use types::{Error, ErrorCode};
 
 use super::{JobService, PAUSE_DIVISOR, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
 use crate::limits::{JOB_STEP_OWNERS_MAX, JOB_TURN_MS};
+use crate::requests::call::CallFailure;
 
 impl JobService {
     /// Runs the steps of these jobs with `write`, for as long as the node runs. Does nothing on a

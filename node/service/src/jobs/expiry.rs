@@ -14,9 +14,9 @@ use types::outcome::Outcome;
 use types::schema::Table;
 
 use super::{JobService, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
-use crate::consensus::stopping;
 use crate::limits::{EXPIRY_INTERVAL_MS, EXPIRY_PAUSE_MS, EXPIRY_RESTART_MS, RETENTION_PAUSE_MS};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::stopping;
 
 /// See [`EXPIRY_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(EXPIRY_INTERVAL_MS);

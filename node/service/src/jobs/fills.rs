@@ -11,9 +11,9 @@ use types::ids::{JobId, TableId};
 use types::schema::Index;
 
 use super::JobService;
-use crate::deadline::Deadline;
 use crate::limits::JOB_WAIT_INTERVAL_MS;
-use crate::logged::logged;
+use crate::requests::deadline::Deadline;
+use crate::upkeep::logged::logged;
 
 impl JobService {
     /// Waits until these tables have no index that a transaction has left to a job.

@@ -14,9 +14,9 @@ use types::outcome::Outcome;
 use types::schema::{Table, Topic};
 
 use super::{JobService, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
 use crate::limits::DUE_INTERVAL_MS;
-use crate::logged::logged;
+use crate::requests::call::CallFailure;
+use crate::upkeep::logged::logged;
 
 /// See [`DUE_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(DUE_INTERVAL_MS);
@@ -227,7 +227,7 @@ impl JobService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::tests::rich::rich_state;
+    use crate::state::check::tests::rich::rich_state;
 
     #[test]
     fn a_schedule_is_as_overdue_as_its_oldest_message() {

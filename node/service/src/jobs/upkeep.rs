@@ -10,9 +10,9 @@ use types::Feature;
 use types::ids::{Term, WallTimeUs};
 
 use super::{JobService, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
 use crate::files::index;
 use crate::limits::JOB_LOOK_INTERVAL_MS;
+use crate::requests::call::CallFailure;
 
 /// Time after a jump of the clock in which schedules are examined, because transactions from before
 /// the jump can still commit.

@@ -6,7 +6,7 @@ use storage::user_bytes::{ALL_COUNTED, cursor};
 use types::command::{CommandKind, CountBytes, Envelope};
 
 use super::{JobService, PROPOSE_TIMEOUT};
-use crate::call::CallFailure;
+use crate::requests::call::CallFailure;
 
 impl JobService {
     /// Proposes one step. Returns false if there is nothing to count.

@@ -12,8 +12,8 @@ use types::{Error, ErrorCode, Result};
 use super::position::{EventId, EventIds};
 use super::read::TOO_OLD;
 use super::sets::OTHER_ROWS;
-use crate::consensus::View;
 use crate::limits::{LIVE_LAST_MAX, LIVE_SORTED_MAX};
+use crate::state::consensus::View;
 
 /// Reasons of a reset.
 pub(super) const REDEFINED: &str =

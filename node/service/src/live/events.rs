@@ -8,7 +8,7 @@ use types::ids::{LogIndex, Version};
 use types::value::DataType;
 
 use super::position::{EventId, EventIds};
-use crate::share::Share;
+use crate::capacity::share::Share;
 
 /// Memory of a row or a cell beside its text, in bytes.
 pub(super) const OVERHEAD_BYTES: usize = 64;

@@ -18,8 +18,8 @@ use topics::changes::{self, ChangeLog};
 use types::ids::{TableId, Version};
 use types::schema::Table;
 
-use crate::consensus::{Consensus, View};
 use crate::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, STREAM_PAUSE_MS};
+use crate::state::consensus::{Consensus, View};
 
 /// Number of spans that are kept for a subscriber. Further matches lengthen the last one.
 const SPANS_MAX: usize = 4;

@@ -21,8 +21,8 @@ use super::events::{Event, Events, Row};
 use super::sets::{self, OTHER_ROWS};
 use super::subscriber::{Growth, Progress, Subscriber};
 use super::watch::Watch;
-use crate::consensus::{View, too_late};
 use crate::limits::LIVE_ADMITTED_MAX;
+use crate::state::consensus::{View, too_late};
 
 /// Prepares the way from the sets at `since` to those of a state, or else a reset.
 pub(super) async fn begin(

@@ -15,11 +15,11 @@ use types::limits::DEADLINE_DEFAULT_MS;
 use types::outcome::Outcome;
 
 use super::service::LiveService;
-use crate::call::{Call, CallFailure, Caller, Reply};
-use crate::consensus::{View, stopping};
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::limits::CHANGES_INTERVAL_MS;
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, CallFailure, Caller, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
+use crate::state::consensus::{View, stopping};
 
 /// Starts or renews the change log of a table that the caller may read.
 pub struct Follow;

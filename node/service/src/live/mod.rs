@@ -12,10 +12,12 @@
 mod begin;
 mod events;
 mod fan_out;
+mod gather;
 mod growth;
 mod logs;
 mod position;
 mod read;
+pub mod relay;
 mod service;
 mod sets;
 mod several;

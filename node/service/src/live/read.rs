@@ -11,10 +11,10 @@ use types::ids::Version;
 use types::{Error, ErrorCode};
 
 use super::events::{Column, Event, Row};
-use crate::consensus::View;
+use crate::capacity::share::Share;
 use crate::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READ_MAX, LIVE_READ_MAX_BYTES};
-use crate::relay::Unread;
-use crate::share::Share;
+use crate::live::relay::Unread;
+use crate::state::consensus::View;
 
 /// Reasons of [`Event::Reset`].
 pub(super) const TOO_OLD: &str = "the changes since this position are no longer kept";

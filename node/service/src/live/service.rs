@@ -11,13 +11,13 @@ use types::limits::STATEMENT_INLINE_STEPS;
 use types::{Error, ErrorCode, Result};
 
 use super::fan_out::FanOut;
-use crate::access::Accounts;
-use crate::consensus::Consensus;
+use crate::auth::access::Accounts;
+use crate::capacity::share::{Shares, Turns};
+use crate::cluster::readiness::Readiness;
 use crate::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READS_PER_USER_MAX, SUBSCRIPTIONS_MAX};
-use crate::readiness::Readiness;
-use crate::relay::Relay;
-use crate::share::{Shares, Turns};
+use crate::live::relay::Relay;
 use crate::sql::{Planning, StatementThreads, catch_panic};
+use crate::state::consensus::Consensus;
 
 /// Number of renewals of change logs that a node asks for at once. All subscribers of a table
 /// notice at the same time that one is due.

@@ -12,8 +12,8 @@ use types::ids::Version;
 
 use super::events::OVERHEAD_BYTES;
 use super::read::TOO_OLD;
-use crate::consensus::View;
 use crate::limits::{LIVE_NEW_MEMBERS_MAX_BYTES, LIVE_READ_MAX};
+use crate::state::consensus::View;
 
 /// Reason of a reset.
 pub(super) const OTHER_ROWS: &str = "the policies of the table may now admit other rows";

@@ -15,9 +15,9 @@ use super::position::EventId;
 use super::service::LiveService;
 use super::subscriber::Subscriber;
 use super::subscription::{SubscribeRequest, Subscription};
-use crate::handler::{CallContext, OpensStream};
 use crate::limits::LIVE_STREAM_SUBSCRIPTIONS_MAX;
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Follows the rows of several tables, see [`TablesStreamRequest`].
 pub const FOLLOW_TABLES: &Operation = &Operation {

@@ -21,12 +21,12 @@ use super::service::LiveService;
 use super::sets::{self, OTHER_ROWS};
 use super::watch::Watch;
 use crate::auth::founding;
-use crate::call::{Call, Caller};
-use crate::consensus::View;
-use crate::handler::{CallContext, Calls, Handler};
+use crate::capacity::share::{NoShare, Share};
 use crate::limits::{LIVE_QUERY_FREE_BYTES, LIVE_TEXTS_FREE_BYTES};
-use crate::share::{NoShare, Share};
+use crate::requests::call::{Call, Caller};
+use crate::requests::handler::{CallContext, Calls, Handler};
 use crate::sql::RequestState;
+use crate::state::consensus::View;
 
 /// Pause before a subscription looks again for memory for its events.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);

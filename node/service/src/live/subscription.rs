@@ -18,10 +18,10 @@ use super::read::{Found, Reached, TOO_OLD};
 use super::service::{LiveService, briefly};
 use super::subscriber::{Progress, Sets, Subscriber};
 use super::together::Together;
-use crate::consensus::{View, too_late};
-use crate::gather::gathered;
-use crate::handler::{CallContext, OpensStream};
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::live::gather::gathered;
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::{View, too_late};
 
 /// Longest time between two reads of an idle subscription, which keep the change log on.
 const IDLE_MAX: Duration = Duration::from_mins(10);

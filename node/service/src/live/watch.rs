@@ -11,8 +11,8 @@ use types::ids::{LogIndex, Version};
 
 use super::fan_out::Interest;
 use super::service::LiveService;
-use crate::consensus::View;
-use crate::relay::Watching;
+use crate::live::relay::Watching;
+use crate::state::consensus::View;
 
 /// Reports the changes that the state of the node gets after the watch was created.
 pub struct Watch {

@@ -36,7 +36,7 @@ use super::reads::Reads;
 use super::script::{Action, Case, Step};
 use super::steps::{envelope, job_step, of_plan};
 use super::summary::content;
-use crate::inject::{ClusterFacts, Ids};
+use crate::sql::inject::{ClusterFacts, Ids};
 
 const BEGAN: WallTimeUs = 1_776_513_600_000_000;
 
@@ -204,7 +204,8 @@ impl Database {
     }
 
     pub fn check(&self) -> Checked<()> {
-        let violations = crate::check::state(self.state()).map_err(|error| error.to_string())?;
+        let violations =
+            crate::state::check::state(self.state()).map_err(|error| error.to_string())?;
         match violations.is_empty() {
             true => Ok(()),
             false => Err(violations.join("; ")),

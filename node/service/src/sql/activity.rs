@@ -20,12 +20,12 @@ use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
 use super::trees::Trees;
-use crate::access::locked_out;
-use crate::call::{Call, new_request};
-use crate::counted::RequestCounts;
+use crate::auth::access::locked_out;
 use crate::limits::{
     ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
 };
+use crate::requests::call::{Call, new_request};
+use crate::sql::counted::RequestCounts;
 
 /// PostgreSQL's text for a cancelled statement.
 const CANCELLED: &str = "canceling statement due to user request";

@@ -18,7 +18,7 @@ use types::{Error, ErrorCode, Result, SqlState};
 use super::context::{RequestContext, StatementResult};
 use super::locks::{Client, LockKey, Wanted};
 use super::planning::StatementSession;
-use crate::call::CallFailure;
+use crate::requests::call::CallFailure;
 
 /// The outcome of the calls in a query.
 #[derive(Default)]

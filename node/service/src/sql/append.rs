@@ -26,12 +26,12 @@ use super::trees::Trees;
 use super::values::bound::JsonArray;
 use super::values::params;
 use super::{BoundStatement, SqlService};
-use crate::call::{Call, Reply};
-use crate::consensus::{View, too_late};
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::capacity::memory::RequestMemory;
 use crate::limits::{APPEND_ROWS_MAX, APPEND_WRITES_MAX, LISTED_PARAMS_MAX_BYTES};
-use crate::memory::RequestMemory;
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::call::{Call, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::{View, too_late};
 
 /// Maximum number of rows in one INSERT. It limits the number of texts in the cache of statements.
 const STATEMENT_ROWS_MAX: usize = 64;

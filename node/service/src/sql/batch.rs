@@ -15,10 +15,10 @@ use super::locks::sessions::session_ended_by_dba;
 use super::open::entered::{Entered, InTransaction};
 use super::write::Committer;
 use super::{advisory, direct, json_arrays, timeouts};
-use crate::call::{Body, Call, CallFailure, Reply, json_bytes};
-use crate::consensus::no_leader;
-use crate::delivery::OnUndelivered;
-use crate::handler::HandlerResult;
+use crate::requests::call::{Body, Call, CallFailure, Reply, json_bytes};
+use crate::requests::delivery::OnUndelivered;
+use crate::requests::handler::HandlerResult;
+use crate::state::consensus::no_leader;
 use crate::topics;
 
 /// An in-flight request, and its results so far.

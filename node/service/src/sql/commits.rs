@@ -5,9 +5,9 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::{Commit, CommitsRequest};
 
 use super::SqlService;
-use crate::handler::{CallContext, OpensStream};
 use crate::limits::COMMITS_MAX;
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Returns the commits in the body of a call. Each must then be served as a call of its own.
 pub struct Commits;

@@ -19,11 +19,11 @@ use wire::topics::Payload;
 
 use super::context::{RequestContext, StatementResult};
 use super::invalid;
-use crate::call::CallFailure;
-use crate::consensus::View;
 use crate::limits::{
     CONSUME_MAX_BYTES, SQL_CLAIM_MAX_BYTES, SQL_CONSUME_MAX_BYTES, SQL_MESSAGE_MAX_BYTES,
 };
+use crate::requests::call::CallFailure;
+use crate::state::consensus::View;
 use crate::topics::{
     ClaimRequest, Claimed, GrantWire, Held, ReadRequest, ReleaseRequest, Start, dead_letter,
     lease_ms, still_held,

@@ -18,9 +18,9 @@ use super::locks::{Client, OwnedLocks};
 use super::planning::{RequestState, StatementSession};
 use super::values::render;
 use super::{BoundStatement, SqlService};
-use crate::call::{Call, CallFailure, Caller};
-use crate::consensus::View;
-use crate::memory::RequestMemory;
+use crate::capacity::memory::RequestMemory;
+use crate::requests::call::{Call, CallFailure, Caller};
+use crate::state::consensus::View;
 use crate::topics::Held;
 
 /// The outcome of a statement that has succeeded.

@@ -15,10 +15,10 @@ use super::allow_list::Stage;
 use super::planning::{RequestState, StatementSession};
 use super::values::bound::BoundStatement;
 use super::{SqlService, catch_panic, consume, invalid};
-use crate::call::{Call, Reply};
-use crate::consensus::View;
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
+use crate::state::consensus::View;
 
 /// A statement to describe.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use sql::statement::Direct;
 use super::context::{RequestContext, StatementResult};
 use super::write::Committer;
 use super::{consume, steps};
-use crate::call::CallFailure;
+use crate::requests::call::CallFailure;
 
 /// Runs the statement at `at`.
 pub(super) async fn run(

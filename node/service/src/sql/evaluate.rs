@@ -19,9 +19,9 @@ use super::planning::StatementSession;
 use super::trees::Trees;
 use super::values::render;
 use super::{SqlService, catch_panic};
+use crate::capacity::memory::RequestMemory;
 use crate::files::place_in;
 use crate::limits::RESULT_VALUES_MAX_BYTES;
-use crate::memory::RequestMemory;
 
 /// A statement and the inputs of its evaluation.
 pub(super) struct Evaluation<'a> {

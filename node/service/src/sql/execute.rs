@@ -19,13 +19,13 @@ use super::parser::Texts;
 use super::planning::RequestState;
 use super::trees::Trees;
 use super::{BoundStatement, SqlService, batch, timeouts};
-use crate::call::{Call, CallFailure};
+use crate::capacity::memory::RequestMemory;
 use crate::files;
-use crate::handler::{
+use crate::requests::call::{Call, CallFailure};
+use crate::requests::handler::{
     CallContext, ClientRequest, Handler, HandlerResult, Request, Schemas, schemas,
 };
-use crate::memory::RequestMemory;
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Runs the SQL statements of a request.
 pub struct Sql;

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::SqlService;
-use crate::call::Reply;
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::Reply;
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
 
 /// A request to begin, keep or end a session with temporary tables.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -17,11 +17,11 @@ use types::ids::NodeId;
 use types::{Error, ErrorCode, Result};
 
 use super::SqlService;
-use crate::call::{Call, Reply};
-use crate::consensus::stopping;
-use crate::handler::{CallContext, Calls, Handler, HandlerResult, Json};
 use crate::limits::{ACTIVITY_QUESTIONS_MAX, ACTIVITY_WAIT_MS};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, Reply};
+use crate::requests::handler::{CallContext, Calls, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
+use crate::state::consensus::stopping;
 
 /// Returns the activity of one node, or cancels a statement there.
 pub struct Inspect;

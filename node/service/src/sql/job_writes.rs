@@ -9,9 +9,9 @@ use types::job::{Job, JobWork};
 use types::limits::DEADLINE_MAX_MS;
 
 use super::{BoundStatement, RequestState, Sql, SqlService};
-use crate::call::{Call, CallFailure, Caller};
-use crate::handler::Handler;
-use crate::session::ClientSession;
+use crate::requests::call::{Call, CallFailure, Caller};
+use crate::requests::handler::Handler;
+use crate::requests::session::ClientSession;
 
 impl SqlService {
     /// Commits the job's statement for its next owners.

@@ -13,8 +13,8 @@ use super::open::OpenTransaction;
 use super::planning::StatementSession;
 use super::values::bound::JsonArray;
 use super::{BoundStatement, SqlService};
-use crate::call::{Call, CallFailure};
-use crate::consensus::View;
+use crate::requests::call::{Call, CallFailure};
+use crate::state::consensus::View;
 
 impl JsonArray {
     /// Returns the array as a parameter in the place of a JSON value.

@@ -15,9 +15,9 @@ use types::{Error, Result};
 
 use super::allow_list::{Applicant, Stage, check_limit};
 use super::{BoundStatement, SqlService};
-use crate::call::Call;
-use crate::consensus::View;
 use crate::limits::{LISTED_DEADLINE_MAX_MS, LISTED_STATEMENTS_MAX};
+use crate::requests::call::Call;
+use crate::state::consensus::View;
 
 impl SqlService {
     /// Returns the value of `user_statements` that binds a user on this node.

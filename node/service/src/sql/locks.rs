@@ -26,10 +26,10 @@ use types::{ErrorCode, Result, SqlState};
 use self::takeover::Owner;
 pub use self::takeover::ended_by_dba;
 pub use self::writers::{InFlight, Written, table_with_prefix, writer_deadline};
-use crate::call::Call;
-use crate::consensus::too_late;
+use crate::capacity::reserve::limit_for;
 use crate::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
-use crate::reserve::limit_for;
+use crate::requests::call::Call;
+use crate::state::consensus::too_late;
 
 /// Something that can be locked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

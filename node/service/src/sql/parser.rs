@@ -11,9 +11,9 @@ use types::{Error, ErrorCode, Result};
 use super::threads::StatementThreads;
 use super::trees::{HeldTrees, Trees};
 use super::values::bound::BoundPart;
+use crate::capacity::memory::Pool;
+use crate::capacity::reserve::Roles;
 use crate::limits::{TREES_MAX_BYTES, TREES_SHARED_BYTES, TREES_SMALL_BYTES};
-use crate::memory::Pool;
-use crate::reserve::Roles;
 
 /// The SQL of a request.
 #[derive(Clone, Copy)]

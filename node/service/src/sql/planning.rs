@@ -26,12 +26,12 @@ use types::trace::TraceParent;
 use super::allow_list::{AllowList, Applicant, Names};
 use super::step_rows;
 use super::temporary::TemporarySessions;
-use crate::access::Accounts;
-use crate::call::{Call, ProviderClaims};
-use crate::consensus::{Consensus, View};
-use crate::counted::{RequestCounts, counted};
-use crate::counters::Metrics;
-use crate::relay::Relay;
+use crate::auth::access::Accounts;
+use crate::live::relay::Relay;
+use crate::requests::call::{Call, ProviderClaims};
+use crate::requests::counters::Metrics;
+use crate::sql::counted::{RequestCounts, counted};
+use crate::state::consensus::{Consensus, View};
 
 /// The state that the statements of one request share. The next request of the same client begins
 /// with a new one.
@@ -116,7 +116,7 @@ impl Planning {
     /// Those of [`Accounts::account`], [`TemporarySessions::of_call`] and
     /// [`ClientSession::zone`].
     ///
-    /// [`ClientSession::zone`]: crate::session::ClientSession::zone
+    /// [`ClientSession::zone`]: crate::requests::session::ClientSession::zone
     pub fn session(
         &self,
         view: &View,
@@ -196,7 +196,7 @@ pub struct StatementSession {
     script: Option<String>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
-    /// See [`crate::session::ClientSession::has_exact_types`].
+    /// See [`crate::requests::session::ClientSession::has_exact_types`].
     pub has_exact_types: bool,
     planner: Arc<Planner>,
     relay: Relay,

@@ -14,8 +14,8 @@ use wire::sql::SqlRequest;
 use super::allow_list::{Stage, check_params_size};
 use super::values::params;
 use super::{BoundStatement, SqlService};
-use crate::call::Call;
 use crate::limits::INLINE_VALUES_MAX;
+use crate::requests::call::Call;
 
 impl SqlService {
     /// Returns `convert(input)`. It may run twice, so it must have no side effects, and must count

@@ -9,8 +9,8 @@ use types::ids::Version;
 use types::{Error, Result, SqlState};
 
 use super::{BoundStatement, SqlService};
-use crate::call::Call;
-use crate::consensus::{Consensus, View};
+use crate::requests::call::Call;
+use crate::state::consensus::{Consensus, View};
 
 /// A call, and the namespace that is selected for its unqualified names.
 type Names<'a> = (&'a Call, Option<&'a str>);

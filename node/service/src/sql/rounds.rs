@@ -12,7 +12,7 @@ use super::context::RequestContext;
 use super::evaluate::{Evaluated, Evaluation};
 use super::planning::StatementSession;
 use super::write::changes::TakesRounds;
-use crate::deadline::Deadline;
+use crate::requests::deadline::Deadline;
 
 /// Runs the statement `at` from its `first` round on. Returns the last round, which has the
 /// result and is not added to `changes` yet.

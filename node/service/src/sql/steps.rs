@@ -20,8 +20,8 @@ use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
 use super::values::render;
 use super::{SqlService, step_rows};
-use crate::call::CallFailure;
-use crate::consensus::View;
+use crate::requests::call::CallFailure;
+use crate::state::consensus::View;
 
 /// Waits until this node has applied a cancel that the client does not know, or the poll is
 /// over. Holds no snapshot while it waits.

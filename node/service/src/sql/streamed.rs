@@ -25,13 +25,13 @@ use super::threads::Running;
 use super::trees::Trees;
 use super::values::bound::missing_sql;
 use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
-use crate::call::Call;
-use crate::consensus::{Consensus, stopping, too_late};
-use crate::counters::Metrics;
-use crate::handler::{CallContext, Handler, OpensStream};
+use crate::capacity::memory::{Responses, Unsent};
 use crate::limits::{LISTED_DEADLINE_MAX_MS, RESULT_STREAM_MAX_MS};
-use crate::memory::{Responses, Unsent};
-use crate::operation::Operation;
+use crate::requests::call::Call;
+use crate::requests::counters::Metrics;
+use crate::requests::handler::{CallContext, Handler, OpensStream};
+use crate::requests::operation::Operation;
+use crate::state::consensus::{Consensus, stopping, too_late};
 
 /// A request to run a statement and to send its rows while the query runs, in a format that allows
 /// this. The statement is in the body of the call, as for [`Sql`].

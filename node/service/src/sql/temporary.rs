@@ -22,9 +22,9 @@ use types::outcome::{Outcome, Rejection};
 use types::schema::Namespace;
 use types::{ErrorCode, Result, SqlState};
 
-use crate::call::{Call, CallFailure};
-use crate::consensus::{Consensus, View, stopping, too_late};
 use crate::limits::{REPLAN_MAX, TEMPORARY_SESSION_SILENCE_MAX_MS};
+use crate::requests::call::{Call, CallFailure};
+use crate::state::consensus::{Consensus, View, stopping, too_late};
 
 /// Start of the error message for a session whose temporary tables were dropped.
 const TABLES_LOST: &str = "terminating connection: its temporary tables are lost";

@@ -23,9 +23,9 @@ use types::{Error, ErrorCode, Result};
 use self::turns::{Bounds, Turns};
 use self::workers::Workers;
 use super::activity::{Activity, Listing};
-use crate::consensus::too_late;
+use crate::capacity::reserve::Roles;
 use crate::limits;
-use crate::reserve::Roles;
+use crate::state::consensus::too_late;
 
 /// Niceness of a thread whose statement runs for long. It gets about a quarter of a processor while
 /// a thread that serves requests needs it, and all of it otherwise.
@@ -369,8 +369,8 @@ mod tests {
     use sql::query::ActivityScope;
 
     use super::*;
-    use crate::call::{Call, Caller};
-    use crate::handler::Handler;
+    use crate::requests::call::{Call, Caller};
+    use crate::requests::handler::Handler;
     use crate::sql::{BoundStatement, Sql};
 
     /// Work that occupies its thread until this is dropped.

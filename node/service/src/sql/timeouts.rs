@@ -10,7 +10,7 @@ use sql::statement::SessionStatement;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::context::RequestContext;
-use crate::call::{Call, CallFailure};
+use crate::requests::call::{Call, CallFailure};
 
 /// A statement that changes a timeout.
 struct Setting<'a> {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use sql::Parsed;
 
-use crate::memory::Charge;
+use crate::capacity::memory::Charge;
 
 /// Parsed statements. Their memory counts until the last clone of this value is dropped.
 #[derive(Clone, Default)]

@@ -38,9 +38,9 @@ use super::evaluate::{Evaluated, Evaluation};
 use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
 use super::{SqlService, steps, timeouts};
-use crate::call::{CallFailure, json_bytes, key_reused};
-use crate::consensus::View;
 use crate::limits::REPLAN_MAX;
+use crate::requests::call::{CallFailure, json_bytes, key_reused};
+use crate::state::consensus::View;
 use crate::topics::{ClaimRequest, Claimed};
 
 /// Statements that are committed together.

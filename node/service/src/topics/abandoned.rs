@@ -18,11 +18,11 @@ use types::limits::ABANDONED_CLAIMS_MAX;
 
 use super::wire::{ClaimRequest, ReleaseRequest};
 use super::{TopicService, bad_input, check_name};
-use crate::call::{Call, CallFailure};
-use crate::consensus::stopping;
+use crate::capacity::reserve::Roles;
+use crate::capacity::share::{Share, Shares};
 use crate::limits::{CLAIM_ID_KEEP_MS, CLAIM_IDS_MAX};
-use crate::reserve::Roles;
-use crate::share::{Share, Shares};
+use crate::requests::call::{Call, CallFailure};
+use crate::state::consensus::stopping;
 
 const KEEP: Duration = Duration::from_millis(CLAIM_ID_KEEP_MS);
 /// Time between two removals of the old claims of all users.

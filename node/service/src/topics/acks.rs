@@ -19,11 +19,11 @@ use super::consume::{lease_ms, unix_ms};
 use super::grants::Claimed;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest};
 use super::{TopicService, bad_input, check_name, check_partition};
-use crate::access::{Visible, no_groups};
-use crate::call::{Call, CallFailure, Reply, key_reused};
-use crate::consensus::View;
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::auth::access::{Visible, no_groups};
+use crate::requests::call::{Call, CallFailure, Reply, key_reused};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::View;
 
 /// Acknowledges messages.
 pub struct Ack;

@@ -11,12 +11,12 @@ use types::limits::DEADLINE_DEFAULT_MS;
 
 use super::TopicService;
 use super::stream::STREAM;
-use crate::call::Call;
-use crate::consensus::stopping;
-use crate::handler::{CallContext, OpensStream};
+use crate::capacity::share::Share;
 use crate::limits::ARRIVALS_PAUSE_MS;
-use crate::operation::Operation;
-use crate::share::Share;
+use crate::requests::call::Call;
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::Operation;
+use crate::state::consensus::stopping;
 
 /// Waits for the messages of a topic. It counts toward the limits on open streams.
 pub struct Arrivals {

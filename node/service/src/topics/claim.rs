@@ -13,10 +13,10 @@ use types::{Error, limits};
 use super::grants::{Claimed, granted};
 use super::wire::{ClaimReply, ClaimRequest, Start};
 use super::{TopicService, abandoned, check_partition, max_bytes};
-use crate::call::{CallFailure, Caller};
-use crate::consensus::View;
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{CallFailure, Caller};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
+use crate::state::consensus::View;
 
 /// Leases messages to a consumer of a group. [`super::Consume`] calls it at the leader.
 pub struct Claim;

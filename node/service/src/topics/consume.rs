@@ -25,13 +25,13 @@ use super::release::{LeaseReturn, still_held};
 use super::render::Format;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
-use crate::call::{Call, Reply};
-use crate::consensus::View;
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::limits::{
     LATEST_OFFSETS_MAX, LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
 };
-use crate::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
+use crate::requests::call::{Call, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::View;
 
 /// Time between the end of a wait and the deadline, for sending the response.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);

@@ -13,10 +13,10 @@ use types::{Error, ErrorCode};
 use super::TopicService;
 use super::release::Held;
 use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest};
-use crate::access::{Visible, no_groups};
-use crate::call::{CallFailure, Caller, Reply};
-use crate::consensus::stopping;
+use crate::auth::access::{Visible, no_groups};
 use crate::limits;
+use crate::requests::call::{CallFailure, Caller, Reply};
+use crate::state::consensus::stopping;
 
 /// The result of a claim.
 pub struct Claimed {

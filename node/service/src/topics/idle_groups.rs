@@ -7,9 +7,9 @@ use types::ids::TopicId;
 
 use super::TopicService;
 use super::retention::pauses;
-use crate::call::CallFailure;
-use crate::consensus::stopping;
 use crate::limits::{GROUP_IDLE_INTERVAL_MS, GROUPS_REMOVED_MAX};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::stopping;
 
 /// Timeout of a proposal. The next round repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

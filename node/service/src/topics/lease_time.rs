@@ -13,9 +13,9 @@ use types::command::Envelope;
 use types::ids::{LeaseTimeMs, LogIndex, Term};
 
 use super::TopicService;
-use crate::call::CallFailure;
-use crate::consensus::{View, stopping};
 use crate::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::{View, stopping};
 
 /// Timeout of a proposal. The next round tries again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,6 +15,8 @@ mod claim;
 mod consume;
 mod event_id;
 mod grants;
+#[cfg(test)]
+mod history_tests;
 mod idle_groups;
 mod lease_time;
 mod next;
@@ -44,13 +46,13 @@ use types::{Error, ErrorCode, Result};
 use self::abandoned::{Inherited, RecentClaims};
 use self::queues::GroupQueues;
 use self::wake_ups::WokenGroups;
-use super::access::Accounts;
-use super::call::Call;
-use super::consensus::{Consensus, View};
-use super::readiness::Readiness;
-use crate::counters::Metrics;
+use crate::auth::access::Accounts;
+use crate::capacity::share::Shares;
+use crate::cluster::readiness::Readiness;
 use crate::limits::{CONSUME_MAX_BYTES, STREAMS_OPEN_MAX};
-use crate::share::Shares;
+use crate::requests::call::Call;
+use crate::requests::counters::Metrics;
+use crate::state::consensus::{Consensus, View};
 
 pub use self::acks::{Ack, AckAndClaim, Extend, Nack};
 pub use self::arrivals::{Arrivals, ArrivalsRequest};

@@ -22,8 +22,8 @@ use super::release::Held;
 use super::render::Format;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
-use crate::call::{Call, CallFailure, json_bytes};
 use crate::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
+use crate::requests::call::{Call, CallFailure, json_bytes};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///

@@ -8,7 +8,7 @@ use super::bad_input;
 use super::event_id::EventId;
 use super::stream::{StreamQuery, StreamRequest};
 use super::wire::Start;
-use crate::operation::QueryBody;
+use crate::requests::operation::QueryBody;
 
 /// Query parameters of `…/messages`.
 #[derive(Default, IntoParams)]

@@ -11,9 +11,9 @@ use types::schema::Topic;
 use super::waiting::wait_for_change;
 use super::wire::Start;
 use super::{TopicService, check_partition, no_topic};
-use crate::access::Visible;
-use crate::call::{Call, Caller};
-use crate::consensus::View;
+use crate::auth::access::Visible;
+use crate::requests::call::{Call, Caller};
+use crate::state::consensus::View;
 
 /// Smallest number of messages that are searched at once for those of one user.
 const SEARCHED_MIN: u32 = 1_000;

@@ -13,10 +13,10 @@ use types::{Error, ErrorCode};
 
 use super::TopicService;
 use super::wire::ReleaseRequest;
-use crate::call::{Call, CallFailure, Caller, Reply};
-use crate::delivery::OnUndelivered;
-use crate::handler::{CallContext, Calls, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, CallFailure, Caller, Reply};
+use crate::requests::delivery::OnUndelivered;
+use crate::requests::handler::{CallContext, Calls, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
 
 /// Timeout for releasing a lease. Afterwards, the messages are delivered again only when the lease
 /// ends.

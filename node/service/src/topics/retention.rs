@@ -16,9 +16,9 @@ use types::ids::{PartitionId, TopicId, WallTimeUs};
 use types::schema::Topic;
 
 use super::TopicService;
-use crate::call::CallFailure;
-use crate::consensus::View;
 use crate::limits::{RETENTION_INTERVAL_MS, RETENTION_PAUSE_MS, RETENTION_SCAN_MAX};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::View;
 
 /// Timeout for the proposals of a round. The next round repeats those that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +65,7 @@ impl TopicService {
         }
         let look = move || look(&catalog, &state, now, after);
         let looked = tokio::task::spawn_blocking(look).await;
-        let looked = looked.map_err(|_| crate::consensus::stopping())?;
+        let looked = looked.map_err(|_| crate::state::consensus::stopping())?;
         let DueMessages {
             due,
             seen_all,

@@ -18,12 +18,12 @@ use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
 use super::render::Format;
 use super::wire::Start;
-use crate::call::Call;
-use crate::consensus::stopping;
-use crate::handler::{CallContext, OpensStream};
+use crate::capacity::share::{NoShare, Share};
 use crate::limits::{STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
-use crate::share::{NoShare, Share};
+use crate::requests::call::Call;
+use crate::requests::handler::{CallContext, OpensStream};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::state::consensus::stopping;
 
 /// Streams messages, see [`StreamRequest`].
 pub const STREAM: &Operation = &Operation {

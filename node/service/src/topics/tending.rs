@@ -7,9 +7,9 @@ use futures::future::try_join_all;
 use types::command::CommandKind;
 
 use super::TopicService;
-use crate::call::CallFailure;
-use crate::consensus::stopping;
 use crate::limits::DUE_INTERVAL_MS;
+use crate::requests::call::CallFailure;
+use crate::state::consensus::stopping;
 
 /// Timeout for getting the state. The next round tries again.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,8 +16,8 @@ use types::limits::ENTRY_ENVELOPES_MAX;
 use super::TopicService;
 use super::claim::{Claiming, Outlook};
 use super::grants::{Won, granted};
-use crate::call::CallFailure;
-use crate::consensus::stopping;
+use crate::requests::call::CallFailure;
+use crate::state::consensus::stopping;
 
 impl TopicService {
     /// Waits until the claim in `envelope` was applied, or the wait is over. Returns none if the

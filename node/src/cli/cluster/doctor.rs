@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use client::{Client, Error};
-use service::findings::findings;
+use service::cluster::findings::findings;
 use wire::cluster::{ClusterReport, Diagnosis, Finding, Member, ReadableTable};
 
 use super::screen;
@@ -28,7 +28,10 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
     notes.extend(status.members.iter().filter_map(unknown_objects));
     let mut found = findings(&status, &running);
     // Without a leader no node is ready, and waiting does not help.
-    if service::quorum::of_report(&status).leader_id.is_some() {
+    if service::cluster::quorum::of_report(&status)
+        .leader_id
+        .is_some()
+    {
         found.extend(not_ready);
     }
     let mut out = std::io::stdout().lock();
@@ -194,8 +197,8 @@ fn client_of(url: &str, authorities: Option<&Vec<u8>>) -> Result<Client, Error> 
 
 #[cfg(test)]
 mod tests {
-    use service::findings::{CERTIFICATE_LEFT_MIN_S, CLOCKS_APART_MAX_MS, LAG_MAX};
-    use service::quorum;
+    use service::cluster::findings::{CERTIFICATE_LEFT_MIN_S, CLOCKS_APART_MAX_MS, LAG_MAX};
+    use service::cluster::quorum;
 
     use super::*;
     use crate::cli::cluster::fixture::{cluster, gone, learner, voter};

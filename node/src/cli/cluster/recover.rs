@@ -107,7 +107,7 @@ async fn review(node: &Replayed, accepts_violations: bool) -> Result<(), CliErro
     let state = node.state();
     let checked = tokio::task::spawn_blocking(|| {
         sql::ZoneData::follow(&*state)?;
-        service::check::state(state)
+        service::state::check::state(state)
     })
     .await;
     let violations = checked.map_err(failed)?.map_err(failed)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use client::Client;
 use client::api::cluster::ClusterStatus;
-use service::quorum;
+use service::cluster::quorum;
 use tokio::time::Instant;
 use wire::cluster::{ClusterReport, Member, MemberRole};
 

@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use client::Client;
-use service::findings::findings;
-use service::quorum;
+use service::cluster::findings::findings;
+use service::cluster::quorum;
 use wire::cluster::{ClusterReport, Member};
 
 use crate::cli::error::CliError;

@@ -16,7 +16,7 @@ use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use service::live::FOLLOW_ROWS;
-use service::operation::ErrorShape;
+use service::requests::operation::ErrorShape;
 use types::{Error, ErrorCode, Result};
 
 use super::call::Incoming;
@@ -65,10 +65,10 @@ fn accept(
         return Err(Error::new(ErrorCode::Forbidden, message));
     }
     if front.is_stopping() {
-        return Err(service::consensus::stopping());
+        return Err(service::state::consensus::stopping());
     }
     // The user of a socket is not known yet.
-    service::reserve::check_connection(|| types::schema::Role::User)?;
+    service::capacity::reserve::check_connection(|| types::schema::Role::User)?;
     let mut upgrade = upgrade.map_err(|rejection| {
         let message = format!("this path needs a WebSocket over HTTP/1.1: {rejection}");
         Error::new(ErrorCode::InvalidInput, message)

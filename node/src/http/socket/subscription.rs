@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use service::admission::{Admitted, Arrival, Credential};
-use service::call::Call;
+use service::capacity::share::Share;
 use service::live::{
     Column, Event, Events, FOLLOW_ROWS, LiveSelect, Row, Start, SubscribeRequest, Subscription,
 };
-use service::share::Share;
+use service::requests::admission::{Admitted, Arrival, Credential};
+use service::requests::call::Call;
 use tokio::sync::{Notify, mpsc};
 use types::ids::Version;
 use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS};

@@ -14,7 +14,7 @@ use types::{Error, ErrorCode, Result};
 use super::purpose::Purpose;
 use crate::auth::documents::Documents;
 use crate::auth::tokens::{LEEWAY_SECONDS, invalid};
-use crate::call::Caller;
+use crate::requests::call::Caller;
 
 /// The [`Caller::credentials`] of all subjects. They match those of no account.
 pub const CREDENTIALS: u64 = u64::from_be_bytes(*b"provider");

@@ -18,13 +18,13 @@ use types::ids::{LogIndex, NodeId, Term};
 use super::shared::Task;
 use super::steps::{self, Page, Unheld};
 use super::{Objects, unavailable};
-use crate::call::CallFailure;
 use crate::files::FileService;
 use crate::files::wire::{Done, HeldResponse};
 use crate::limits::{
     BUCKET_FILES_IN_FLIGHT, BUCKET_HELD_MAX_MS, BUCKET_PAUSE_MAX_MS, BUCKET_WALK_FILES,
     FILE_REPAIR_PAUSE_FACTOR,
 };
+use crate::requests::call::CallFailure;
 
 /// gRPC path of [`FileService::held`].
 const HELD: &str = "/duet.node.v1.Files/Held";

@@ -13,10 +13,10 @@ use types::ids::LogIndex;
 
 use super::steps::may_release;
 use super::{BUCKET_TIMEOUT, object, unavailable};
-use crate::consensus::View;
 use crate::files::copies::Fetched;
 use crate::files::{Chunk, FileService, NODE};
 use crate::limits::{BUCKET_BACKUP_RETRY_MS, BUCKET_LOOK_INTERVAL_MS};
+use crate::state::consensus::View;
 
 /// The copies from which a file can be read, and the setting with their places.
 struct Sources(Vec<FileCopy>, FilesTo);

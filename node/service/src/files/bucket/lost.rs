@@ -18,10 +18,10 @@ use types::ids::Term;
 use super::shared::Task;
 use super::steps::{self, Suspect};
 use super::{object, unavailable};
-use crate::call::CallFailure;
 use crate::files::copies::Fetched;
 use crate::files::{Chunk, FileService, NODE};
 use crate::limits::BUCKET_FILES_IN_FLIGHT;
+use crate::requests::call::CallFailure;
 
 /// The leader's passes over the files, in one term.
 #[derive(Default)]

@@ -42,8 +42,8 @@ pub use self::cleaner::Hold;
 pub use self::probe::place_in;
 pub(super) use self::shared::Shared;
 use super::threads::{NODE, has_name};
+use crate::capacity::share::Turns;
 use crate::limits;
-use crate::share::Turns;
 
 /// Timeout of a request to a bucket.
 pub const BUCKET_TIMEOUT: Duration = Duration::from_millis(limits::BUCKET_REQUEST_MAX_MS);

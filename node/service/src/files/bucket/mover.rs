@@ -19,9 +19,9 @@ use types::limits::FILE_LATE_CHUNKS;
 use super::shared::Task;
 use super::steps::{self, Move};
 use super::{Objects, object, unavailable};
-use crate::call::CallFailure;
 use crate::files::{Chunk, FileService, NODE};
 use crate::limits::{BUCKET_FILES_IN_FLIGHT, BUCKET_LOOK_INTERVAL_MS, BUCKET_PAUSE_MAX_MS};
+use crate::requests::call::CallFailure;
 
 /// The chunks that have arrived before a move failed. The next round continues after them.
 #[derive(Default)]

@@ -12,9 +12,9 @@ use types::ids::NodeId;
 use types::{Error, ErrorCode, Feature, Result};
 
 use super::{BUCKET_TIMEOUT, Buckets, PROBE_PREFIX, SIGN, unavailable};
-use crate::consensus::Consensus;
 use crate::files::NODE;
 use crate::files::wire::{ProbeRequest, ProbeResponse};
+use crate::state::consensus::Consensus;
 
 /// gRPC path of [`Buckets::probe`].
 const PROBE: &str = "/duet.node.v1.Files/Probe";

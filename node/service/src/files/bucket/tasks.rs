@@ -15,9 +15,9 @@ use super::lost::Search;
 use super::mover::Progress;
 use super::shared::Task;
 use super::{object, steps};
-use crate::call::CallFailure;
 use crate::files::{FileService, NODE};
 use crate::limits;
+use crate::requests::call::CallFailure;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(limits::BUCKET_LOOK_INTERVAL_MS);
 

@@ -13,7 +13,7 @@ use types::ids::{Version, WallTimeUs};
 use super::cleaner::pause_after;
 use super::steps::{self, Motion, Move, Page, Strays, Unheld};
 use super::{object, place_in};
-use crate::check::tests::rich::Database;
+use crate::state::check::tests::rich::Database;
 
 const FILE: FileId = FileId {
     period: 1,
@@ -323,11 +323,11 @@ fn a_lost_file_is_reported_and_neither_backed_up_nor_moved() {
     for lost in [true, false] {
         database.apply(toggle_lost(&database));
         let (state, whole) = (database.state(), usize::from(!lost));
-        assert_eq!(crate::backup::each_chunk(&*state).count(), whole);
+        assert_eq!(crate::state::backup::each_chunk(&*state).count(), whole);
         assert_eq!(copied(&*state).items.len(), whole);
         let marked = steps::suspects(&*state, Kind::File.prefix(), false).unwrap();
         assert_eq!(marked.items.len(), usize::from(lost));
-        let found = crate::check::state(state).unwrap();
+        let found = crate::state::check::state(state).unwrap();
         let is_named = found.iter().any(|text| text.ends_with("demo.t is lost"));
         assert_eq!(is_named, lost, "{found:?}");
     }

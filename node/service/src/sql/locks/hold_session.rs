@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::sessions::InSession;
-use crate::call::{Call, CallFailure, Reply};
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, CallFailure, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
 use crate::sql::SqlService;
 
 impl SqlService {

@@ -15,9 +15,9 @@ use types::ids::Version;
 use types::{ErrorCode, Result, SqlState};
 
 use super::{Client, LockKey, Locks, OwnedLocks, Wanted, lock_deadline};
-use crate::call::Call;
-use crate::consensus::View;
+use crate::requests::call::Call;
 use crate::sql::SqlService;
+use crate::state::consensus::View;
 
 /// The locks of other transactions, which SKIP LOCKED avoids.
 struct Others {

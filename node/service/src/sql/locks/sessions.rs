@@ -20,11 +20,11 @@ use types::limits::DEADLINE_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::{Locks, OwnedLocks};
-use crate::call::CallFailure;
-use crate::consensus::{Consensus, too_late};
+use crate::capacity::reserve::Roles;
+use crate::capacity::share::{Share, Shares};
 use crate::limits::{LOCK_SESSION_SILENCE_MAX_MS, LOCK_SESSIONS_MAX};
-use crate::reserve::Roles;
-use crate::share::{Share, Shares};
+use crate::requests::call::CallFailure;
+use crate::state::consensus::{Consensus, too_late};
 
 /// Start of the error message for a session that has lost its locks.
 const LOCKS_LOST: &str = "terminating connection: its advisory locks are lost";

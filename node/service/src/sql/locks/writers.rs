@@ -19,8 +19,8 @@ use types::limits::{ROWS_AT_ONCE_MAX, TRANSACTION_MAX_MS};
 use types::schema::Role;
 
 use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted};
-use crate::call::Call;
 use crate::limits::{DBA_WAIT_MAX_MS, WRITER_WAIT_MAX_MS};
+use crate::requests::call::Call;
 
 const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
 

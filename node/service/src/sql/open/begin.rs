@@ -4,13 +4,13 @@ use sql::statement::UserStatements;
 use types::cell::timestamp_text;
 use wire::sql::OpenedTransaction;
 
-use crate::call::Reply;
-use crate::consensus::too_late;
-use crate::handler::{CallContext, Handler, HandlerResult, NoBody};
 use crate::limits::TRANSACTION_IDLE_MAX_MS;
-use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::requests::call::Reply;
+use crate::requests::handler::{CallContext, Handler, HandlerResult, NoBody};
+use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::sql::SqlService;
 use crate::sql::allow_list::no_transactions;
+use crate::state::consensus::too_late;
 
 /// Begins a transaction that stays open between requests.
 pub struct BeginTransaction;

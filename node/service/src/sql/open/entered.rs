@@ -3,9 +3,9 @@
 use types::Result;
 
 use super::{Held, OpenTransaction};
-use crate::consensus::View;
 use crate::sql::context::RequestContext;
 use crate::sql::planning::StatementSession;
+use crate::state::consensus::View;
 
 /// The hold of a request on the transaction that it names.
 #[derive(Default)]

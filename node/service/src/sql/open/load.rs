@@ -13,10 +13,10 @@ use types::{Error, ErrorCode, Result};
 
 use super::entered::InTransaction;
 use super::{OpenTransaction, not_open};
-use crate::call::{Call, CallFailure, Reply};
-use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::limits::REPLAN_MAX;
-use crate::operation::{Access, Operation, Retry, ServedBy};
+use crate::requests::call::{Call, CallFailure, Reply};
+use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::requests::operation::{Access, Operation, Retry, ServedBy};
 use crate::sql::planning::RequestState;
 use crate::sql::{SqlService, invalid};
 

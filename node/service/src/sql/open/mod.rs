@@ -41,14 +41,14 @@ use crate::limits::{
 
 pub use self::begin::BeginTransaction;
 pub use self::load::{BeginLoad, LoadRequest};
-use crate::call::{Call, Caller};
-use crate::consensus::{Consensus, View, too_late};
-use crate::reserve::Roles;
-use crate::share::{Share, Shares};
+use crate::capacity::reserve::Roles;
+use crate::capacity::share::{Share, Shares};
+use crate::requests::call::{Call, Caller};
 use crate::sql::activity::pid_of;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks, ended_by_dba};
 use crate::sql::write::changes::TakesRounds;
 use crate::sql::write::spills::Spills;
+use crate::state::consensus::{Consensus, View, too_late};
 
 /// Interval at which a request checks whether a cancelled statement still reads the state.
 const CANCELLED_CHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -594,7 +594,7 @@ mod tests {
     use types::schema::Role;
 
     use super::*;
-    use crate::handler::Handler;
+    use crate::requests::handler::Handler;
 
     /// Returns a list with one transaction of an HTTP client, and its id.
     async fn begun() -> (OpenTransactions, String) {

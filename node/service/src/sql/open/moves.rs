@@ -18,14 +18,14 @@ use types::{Error, ErrorCode, Result};
 
 use super::OpenTransaction;
 use super::entered::InTransaction;
-use crate::call::CallFailure;
-use crate::consensus::View;
 use crate::limits::STATEMENT_MOVES_MAX;
+use crate::requests::call::CallFailure;
 use crate::sql::advisory;
 use crate::sql::context::StatementResult;
 use crate::sql::evaluate::{Evaluated, Evaluation};
 use crate::sql::locks::{Written, table_with_prefix, writer_deadline};
 use crate::sql::planning::StatementSession;
+use crate::state::consensus::View;
 
 fn conflict() -> Error {
     let message = "could not serialize access due to concurrent update";

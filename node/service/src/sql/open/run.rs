@@ -17,14 +17,14 @@ use types::{Error, ErrorCode, Result, SqlState};
 use super::entered::InTransaction;
 use super::references::Violations;
 use super::{Held, OpenTransaction, not_open};
-use crate::call::CallFailure;
-use crate::consensus::{View, too_late};
+use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
 use crate::sql::evaluate::Evaluated;
 use crate::sql::locks::ended_by_dba;
 use crate::sql::planning::StatementSession;
 use crate::sql::write::{after_rollback, appended};
 use crate::sql::{direct, invalid, rounds, steps};
+use crate::state::consensus::{View, too_late};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
 const ABORTED: &str =

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
 
-use crate::reserve::limit_for;
+use crate::capacity::reserve::limit_for;
 
 /// The limits.
 #[derive(Clone, Copy, Debug)]

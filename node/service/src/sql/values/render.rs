@@ -7,7 +7,7 @@ use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState, limits};
 use wire::results::{Cells, DataType, ResultSet, SchemaField};
 
-use crate::call::json_bytes;
+use crate::requests::call::json_bytes;
 
 /// Separates stored results. JSON text never contains it.
 const SEPARATOR: &str = "\u{1e}";

@@ -7,8 +7,8 @@ use wire::results::ResultSet;
 
 use super::contention::Turn;
 use super::{Committer, Planned, Unit, Unplanned};
-use crate::consensus::View;
 use crate::jobs;
+use crate::state::consensus::View;
 
 impl Committer<'_, '_> {
     /// Waits for the background job that must end before `unit` can be planned. Returns false if

@@ -18,8 +18,8 @@ use tokio::time::{Instant, timeout_at};
 use types::Error;
 use types::command::Change;
 
-use crate::consensus::too_late;
 use crate::limits::{CONTENDED_TURN_MAX_MS, PREDICTED_ROW_MAX_BYTES};
+use crate::state::consensus::too_late;
 
 const TURN_MAX: Duration = Duration::from_millis(CONTENDED_TURN_MAX_MS);
 

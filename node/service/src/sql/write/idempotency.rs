@@ -12,11 +12,11 @@ use types::schema::Role;
 use wire::results::{DataType, ResultSet};
 
 use super::{Committer, Unit};
-use crate::call::key_reused;
-use crate::consensus::View;
 use crate::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
+use crate::requests::call::key_reused;
 use crate::sql::context::StatementResult;
 use crate::sql::values::render;
+use crate::state::consensus::View;
 
 impl Committer<'_, '_> {
     /// Returns true if the result must be stored even if there is nothing to commit. Otherwise a

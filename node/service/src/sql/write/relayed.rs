@@ -6,9 +6,9 @@ use types::command::Command;
 use types::ids::Term;
 
 use super::{Attempt, Committer, Planned, Unit, Unplanned};
-use crate::call::CallFailure;
-use crate::consensus::View;
+use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
+use crate::state::consensus::View;
 
 impl Committer<'_, '_> {
     /// Returns true if the plan has rows for a table in memory. Also returns true for INSERTs into

@@ -5,7 +5,7 @@ use sql::statement::{Class, Control, Direct, Isolation};
 use types::{Result, SqlState};
 
 use super::{Committer, Unit};
-use crate::call::CallFailure;
+use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
 use crate::sql::invalid;
 

@@ -14,8 +14,8 @@ use types::queue::GroupOptions;
 
 use super::pace::Pace;
 use super::request::{WakeRequest, WakeSender};
-use crate::consensus::{View, stopping};
 use crate::limits::{DUE_INTERVAL_MS, WAKE_QUIET_MS, WAKE_REQUESTS_MAX, WAKE_SEARCH_INTERVAL_MS};
+use crate::state::consensus::{View, stopping};
 use crate::topics::TopicService;
 use crate::topics::waiting::wait_for_change;
 

@@ -1,5 +1,6 @@
 //! Writes: planned on the leader's state, proposed, and planned again if the state has changed.
 
+mod attempt;
 mod background;
 pub(super) mod changes;
 pub(super) mod contention;
@@ -17,19 +18,17 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use sql::statement::Isolation;
 use sql::{Rounds, RowLock, Spill, Statement};
 use storage::Snapshot;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation};
 use types::copies::remember;
 use types::ids::{JobId, LogIndex, TableId, Term};
-use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
+use types::outcome::{AppendedRange, CommandResult};
 use types::{Error, ErrorCode, Feature, Result};
 use wire::results::{MessageRange, Receipt, ResultSet};
 
 use self::changes::UnitChanges;
-use self::contention::Turn;
 use self::escalation::Escalation;
 use self::large::Need;
 use self::prediction::{Conditions, Prediction};
@@ -39,7 +38,7 @@ use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
 use super::{SqlService, steps, timeouts};
 use crate::limits::REPLAN_MAX;
-use crate::requests::call::{CallFailure, json_bytes, key_reused};
+use crate::requests::call::{CallFailure, json_bytes};
 use crate::state::consensus::View;
 use crate::topics::{ClaimRequest, Claimed};
 
@@ -61,6 +60,11 @@ impl Unit<'_> {
     /// Returns the position in the request of this unit's last statement.
     fn last(&self) -> usize {
         self.first + self.statements.len().max(1) - 1
+    }
+
+    /// Ends an attempt with a failure of the last statement.
+    fn failed(&self, failure: impl Into<CallFailure>) -> Stop {
+        Stop::Failed(self.last(), failure.into())
     }
 
     fn is_cancel(&self) -> bool {
@@ -167,10 +171,13 @@ impl Planned {
     }
 }
 
-/// The result of planning and proposing a unit once.
-enum Attempt {
-    /// The unit is done: this attempt or an earlier request has committed it, or there was nothing
-    /// to commit.
+/// The outcome of a step of [`Committer::attempt`]: a value for the next step, or the end of the
+/// attempt.
+type Step<T = ()> = Result<T, Stop>;
+
+/// Reason why an attempt ends before its last step.
+enum Stop {
+    /// An earlier request has committed the unit, or there is nothing to commit.
     Done(Vec<StatementResult>),
     /// The unit has had no effect yet, and must be planned again on a later state.
     Outdated,
@@ -178,6 +185,14 @@ enum Attempt {
     Conflict { key: Bytes },
     /// Nothing was proposed, because other writers take turns to change this key.
     Contended { key: Bytes },
+    /// The statement at this position of the request has failed.
+    Failed(usize, CallFailure),
+}
+
+impl From<(usize, CallFailure)> for Stop {
+    fn from((at, failure): (usize, CallFailure)) -> Stop {
+        Stop::Failed(at, failure)
+    }
 }
 
 /// Commits one unit of a request.
@@ -246,14 +261,15 @@ impl<'c, 'a> Committer<'c, 'a> {
         let mut may_predict = !unit.serializable;
         loop {
             let began = Instant::now();
-            let key = match self.attempt(unit, &mut turn).await? {
-                Attempt::Done(results) => {
+            let key = match self.attempt(unit, &mut turn).await {
+                Ok(results) | Err(Stop::Done(results)) => {
                     self.write_locks = None;
                     return Ok(results);
                 }
-                Attempt::Outdated => continue,
-                Attempt::Contended { key } => key,
-                Attempt::Conflict { key } => {
+                Err(Stop::Failed(at, failure)) => return Err((at, failure)),
+                Err(Stop::Outdated) => continue,
+                Err(Stop::Contended { key }) => key,
+                Err(Stop::Conflict { key }) => {
                     self.conflicts += 1;
                     if self.conflicts > REPLAN_MAX {
                         return Err((unit.last(), conflict().into()));
@@ -278,188 +294,6 @@ impl<'c, 'a> Committer<'c, 'a> {
                 }
             }
         }
-    }
-
-    /// Plans a unit on the current state, and proposes the plan if it changes something. Releases
-    /// `turn` before it waits for a background job or for locked rows.
-    async fn attempt(
-        &mut self,
-        unit: &Unit<'_>,
-        turn: &mut Option<Turn<'_>>,
-    ) -> Result<Attempt, (usize, CallFailure)> {
-        let last = unit.last();
-        let at_end = |failure: CallFailure| (last, failure);
-        let service = self.cx.service;
-        let predicted = match turn {
-            Some(turn) => turn.predict_or_wait(self.cx.call.deadline.at()).await,
-            None => None,
-        };
-        let view = service.consensus.planning_view_for(self.cx.call).await;
-        let (view, term) = view.map_err(at_end)?;
-        let replay = self.replay(&view, last, unit.statements.len());
-        if let Some(results) = replay.map_err(|e| at_end(e.into()))? {
-            return Ok(Attempt::Done(results));
-        }
-        let mut planned = match predicted {
-            None => self.plan(&view, unit).await,
-            Some(row) => match Box::pin(self.plan_predicted(&view, row, unit)).await {
-                Some(planned) => Ok(planned),
-                None => return Ok(Attempt::Outdated),
-            },
-        };
-        if let Some(need) = planned.as_mut().ok().and_then(|p| p.need.take()) {
-            *turn = None;
-            let provided = Box::pin(self.provide(need)).await;
-            return provided
-                .map(|()| Attempt::Outdated)
-                .map_err(|e| at_end(e.into()));
-        }
-        // This request, or a similar one, may have started a job that is still running.
-        let mut waited = self
-            .wait_for_job(unit, (&view, &mut planned), last, turn)
-            .await;
-        if let Ok(false) = waited {
-            waited = self.wait_for_rows(&planned, turn).await;
-        }
-        if waited.map_err(|e| at_end(e.into()))? {
-            return Ok(Attempt::Outdated);
-        }
-        if self.is_for_memory(unit, &view, &planned) {
-            return Box::pin(self.relay_on_leader(unit, (&view, term), planned)).await;
-        }
-        // An error, or a result without changes, must reflect every write that was acknowledged
-        // before the request arrived. If the snapshot is older, plan again.
-        let proposes = planned.as_ref().is_ok_and(Planned::has_commands);
-        if !proposes && !self.is_fresh(&view).await.map_err(|e| at_end(e.into()))? {
-            return Ok(Attempt::Outdated);
-        }
-        let mut planned = self.audited(planned, term).await?;
-        let (has_waited, in_flight) = self.wait_for_writers(planned.written(), term, turn).await;
-        if has_waited {
-            return Ok(Attempt::Outdated);
-        }
-        let unchanged = |planned: Planned| {
-            let result = |set| StatementResult::new(set, view.index);
-            Attempt::Done(planned.results.into_iter().map(result).collect())
-        };
-        if !proposes && !self.is_remembered(unit) {
-            return Ok(unchanged(planned));
-        }
-        if let Some(key) = self.outdated_by(&planned).map_err(|e| at_end(e.into()))? {
-            return Ok(Attempt::Conflict { key });
-        }
-        if turn.is_none()
-            && let Some(key) = service.contention.first_contended(planned.changed_keys())
-        {
-            return Ok(Attempt::Contended { key });
-        }
-        let defined = sql::defined_tables(planned.spill.as_ref(), &planned.commands);
-        let proposed = self.propose(&mut planned, (term, last), turn).await;
-        // A cancel that reaches nothing proposes only its idempotency key. No quota refuses it.
-        if !proposes && unit.is_cancel() && proposed.as_ref().is_err_and(CallFailure::is_over_quota)
-        {
-            return Ok(unchanged(planned));
-        }
-        let (index, outcome) = proposed.map_err(at_end)?;
-        drop(in_flight);
-        let attempt = self
-            .concluded(unit, planned, (index, outcome), turn)
-            .await?;
-        if let Attempt::Done(_) = attempt {
-            let deadline = &self.cx.call.deadline;
-            service.jobs.wait_for_fills(&defined, deadline).await;
-        }
-        Ok(attempt)
-    }
-
-    /// Returns the result of an attempt whose envelope has had this outcome at this log index.
-    async fn concluded(
-        &mut self,
-        unit: &Unit<'_>,
-        mut planned: Planned,
-        (index, outcome): (LogIndex, Outcome),
-        turn: &mut Option<Turn<'_>>,
-    ) -> Result<Attempt, (usize, CallFailure)> {
-        let (service, last) = (self.cx.service, unit.last());
-        let at_end = |failure: CallFailure| (last, failure);
-        let results = match outcome {
-            Outcome::Applied(applied) => {
-                // Release the turn: writers that wait for the same contended key need not wait for
-                // a job.
-                (*turn, self.write_locks) = (None, None);
-                if let (true, Some(job)) = (planned.continues, planned.job) {
-                    let prepared = Box::pin(self.finish_job(job, Vec::new())).await;
-                    prepared.map_err(|error| at_end(error.into()))?;
-                    return Ok(Attempt::Outdated);
-                }
-                let filled =
-                    steps::fill_in(self.cx, unit.first, &applied.results, &mut planned.results);
-                filled.map_err(|error| at_end(error.maybe_applied().into()))?;
-                self.applied(planned, &applied).await
-            }
-            Outcome::Replayed(replayed) => self.replayed(&replayed, unit.statements.len()),
-            Outcome::Rejected(Rejection::Refused { command, error }) => {
-                let at = unit.first + planned.statement_of(command);
-                return Err((at.min(last), error.into()));
-            }
-            Outcome::Rejected(Rejection::KeyReused) => Err(key_reused()),
-            Outcome::Rejected(Rejection::Stale { key }) => {
-                // This node has applied the rejection, so the next snapshot includes the
-                // conflicting write.
-                debug_assert!(service.consensus.raft().applied() >= index);
-                return Ok(Attempt::Conflict { key });
-            }
-        };
-        results
-            .map(Attempt::Done)
-            .map_err(|error| at_end(error.into()))
-    }
-
-    /// Proposes the envelope of a unit, with the claim for the worker's next messages. Passes
-    /// the turn if the next writer can plan on this one's value.
-    async fn propose(
-        &mut self,
-        planned: &mut Planned,
-        (term, last): (Term, usize),
-        turn: &mut Option<Turn<'_>>,
-    ) -> Result<(LogIndex, Outcome), CallFailure> {
-        let value = turn
-            .as_ref()
-            .and_then(|turn| turn.value_in(planned.changes()));
-        let value = value.filter(|_| planned.is_plain_write());
-        let envelope = self.envelope(planned, term, last)?;
-        self.cx.running.begin_commit();
-        let (topics, spill) = (&self.cx.service.topics, planned.spill.take());
-        let next = self.next;
-        let mut proposed = pin!(topics.propose_with_next(spill, envelope, next, self.cx.call));
-        // The first poll queues the envelope, which must come before that of the next writer.
-        let ended = value
-            .as_ref()
-            .and_then(|_| proposed.as_mut().now_or_never());
-        let passed = value.and_then(|value| Some(turn.take()?.pass(value)));
-        let (index, outcome, claimed) = match ended {
-            Some(ended) => ended?,
-            None => proposed.await?,
-        };
-        if let (Some(passed), Outcome::Applied(_)) = (passed, &outcome) {
-            passed.applied();
-        }
-        self.claimed = claimed;
-        Ok((index, outcome))
-    }
-
-    /// Returns the results of a unit that was applied. If it has started a background job, this
-    /// waits for the job first.
-    async fn applied(&self, planned: Planned, applied: &Applied) -> Result<Vec<StatementResult>> {
-        let messages = appended(&applied.results);
-        let mut results = planned.results;
-        let (index, results) = match planned.job {
-            Some(job) if !self.leaves_to(job, &mut results).await? => {
-                Box::pin(self.finish_job(job, results)).await?
-            }
-            _ => (applied.index, results),
-        };
-        self.with_receipt(results, index, &messages)
     }
 
     /// Plans a unit that will be rolled back, and returns its results or its error.
@@ -515,19 +349,18 @@ impl<'c, 'a> Committer<'c, 'a> {
         }
     }
 
-    /// Returns true if the snapshot includes every write that was acknowledged before this request
-    /// arrived.
-    async fn is_fresh(&mut self, view: &View) -> Result<bool> {
-        let from = self.cx.fresh_from().await?;
+    /// Stops unless the snapshot includes every write that was acknowledged before this request
+    /// arrived. An error, or a result without changes, must reflect these writes.
+    async fn stop_unless_fresh(&mut self, unit: &Unit<'_>, view: &View) -> Step {
+        let from = self.cx.fresh_from().await;
+        let from = from.map_err(|error| unit.failed(error))?;
         if view.index >= from {
-            return Ok(true);
+            return Ok(());
         }
-        self.cx
-            .service
-            .consensus
-            .view_at(from, self.cx.call.deadline.at())
-            .await?;
-        Ok(false)
+        let consensus = &self.cx.service.consensus;
+        let caught_up = consensus.view_at(from, self.cx.call.deadline.at()).await;
+        caught_up.map_err(|error| unit.failed(error))?;
+        Err(Stop::Outdated)
     }
 
     /// Plans all statements of a unit. Each sees the changes of those before it, and all have the

@@ -5,7 +5,7 @@ use types::Result;
 use types::command::Command;
 use types::ids::Term;
 
-use super::{Attempt, Committer, Planned, Unit, Unplanned};
+use super::{Committer, Planned, Step, Unit, Unplanned};
 use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
 use crate::state::consensus::View;
@@ -60,20 +60,17 @@ impl Committer<'_, '_> {
         unit: &Unit<'_>,
         (view, term): (&View, Term),
         mut planned: Result<Planned, Unplanned>,
-    ) -> Result<Attempt, (usize, CallFailure)> {
-        let at_end = |error: types::Error| (unit.last(), CallFailure::from(error));
-        if !self.is_fresh(view).await.map_err(at_end)? {
-            return Ok(Attempt::Outdated);
-        }
+    ) -> Step<Vec<StatementResult>> {
+        self.stop_unless_fresh(unit, view).await?;
         let audits = match &mut planned {
             Ok(Planned { audits, .. }) | Err(Unplanned { audits, .. }) => std::mem::take(audits),
         };
         // Other statements may show the rows of another user.
         if !audits.is_empty() && !self.only_relays(unit, view) {
             let audited = self.cx.audit(audits, term).await;
-            audited.map_err(|failure| (unit.last(), failure))?;
+            audited.map_err(|failure| unit.failed(failure))?;
         }
-        self.relay(unit, view, planned).map(Attempt::Done)
+        Ok(self.relay(unit, view, planned)?)
     }
 
     /// Checks the commands of a unit that was planned on `view`, and inserts its rows.

@@ -9,7 +9,7 @@ use types::ids::Term;
 use types::schema::Role;
 
 use super::contention::Turn;
-use super::{Committer, Planned, Unplanned};
+use super::{Committer, Planned, Step, Stop, Unplanned};
 use crate::sql::locks::row_locks::wanted;
 use crate::sql::locks::{Client, InFlight, OwnedLocks, Written, writer_deadline};
 
@@ -20,21 +20,20 @@ impl Committer<'_, '_> {
             .client(self.write_locks.as_ref().map(|(locks, _)| locks))
     }
 
-    /// Waits for the open transactions that write or lock what a unit writes. Returns true if it
-    /// has waited, so that the unit must be planned again. The caller keeps the second value until
-    /// the write has an outcome.
-    pub(super) async fn wait_for_writers(
+    /// Waits for the open transactions that write or lock what a unit writes. The plan is
+    /// outdated after a wait. The caller keeps the returned value until the write has an outcome.
+    pub(super) async fn stop_for_writers(
         &mut self,
         mut written: Written,
         term: Term,
         turn: &mut Option<Turn<'_>>,
-    ) -> (bool, Option<InFlight>) {
+    ) -> Step<Option<InFlight>> {
         let service = self.cx.service;
         self.escalation.note(&written);
         if self.write_locks.is_none() {
             let client = self.client();
             written = match service.locks.register(&client, written) {
-                Ok(in_flight) => return (false, Some(in_flight)),
+                Ok(in_flight) => return Ok(Some(in_flight)),
                 Err(written) => *written,
             };
             // Transactions of earlier terms cannot commit any more.
@@ -43,10 +42,10 @@ impl Committer<'_, '_> {
             *turn = None;
         }
         let (client, own, deadline) = self.locks_of_unit();
-        (
-            Box::pin(own.take_for(&client, &written, deadline)).await,
-            None,
-        )
+        match Box::pin(own.take_for(&client, &written, deadline)).await {
+            true => Err(Stop::Outdated),
+            false => Ok(None),
+        }
     }
 
     /// Makes the unit an owner of locks, unless it is one. Returns its client, its locks, and the

@@ -27,6 +27,7 @@ use crate::state::consensus::Consensus;
 use crate::state::digest::DigestService;
 use crate::topics::TopicService;
 use crate::upkeep::background::Background;
+use crate::upkeep::driver::Driver;
 
 /// The settings of the services.
 pub struct Settings {
@@ -145,7 +146,14 @@ pub fn assemble(
         files,
         live,
     });
-    let background = Background::new(consensus.clone(), Arc::clone(&services));
+    let background = Background {
+        consensus: consensus.clone(),
+        services: Arc::clone(&services),
+        driver: Driver {
+            leadership: consensus.leadership_watch(),
+            metrics: Arc::clone(metrics),
+        },
+    };
     let dispatcher = Dispatcher::new(consensus.clone(), accounts, forwarder, services);
     (dispatcher, background)
 }

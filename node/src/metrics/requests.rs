@@ -38,6 +38,10 @@ const KEYS_READ: Family = Family::counter(
     "duet_sql_keys_read_total",
     "Keys that SQL statements and subscriptions have read on this node.",
 );
+const TASK_FAILURES: Family = Family::counter(
+    "duet_background_failures_total",
+    "Failures of this node's background work, by task.",
+);
 
 /// Number of requests in flight.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,5 +76,9 @@ pub fn render(text: &mut Text, metrics: &Metrics, in_flight: InFlight) {
     let mut errors = text.family(&ERRORS);
     for (kind, code, count) in metrics.statements_failed() {
         errors.add(&[("kind", kind), ("code", code)], count);
+    }
+    let mut failures = text.family(&TASK_FAILURES);
+    for (task, count) in metrics.task_failures() {
+        failures.add(&[("task", task)], count);
     }
 }

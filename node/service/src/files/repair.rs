@@ -28,6 +28,7 @@ use super::copies::Fetched;
 use super::threads::NODE;
 use crate::limits;
 use crate::state::consensus::stopping;
+use crate::upkeep::driver::Task;
 
 /// The result of comparing the chunks on the disk with the state.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -57,7 +58,7 @@ struct Known {
 
 impl FileService {
     /// Keeps the chunks of this node complete for as long as the node runs.
-    pub async fn keep_chunks(self) {
+    pub(crate) async fn keep_chunks(self, mut task: Task) {
         let raft = self.consensus.raft();
         // After a restart, the node first applies its log again. Until then its state may lack
         // files whose chunks are on the disk, and these chunks would be removed.
@@ -72,22 +73,14 @@ impl FileService {
             known.is_current &= removals.changed().now_or_never().is_none()
                 && whole_at.elapsed() < self.settings.sweep_interval;
             let is_whole = !known.is_current && whole_at.elapsed() >= rest;
-            let compared = self
-                .repair(is_whole, &mut known)
-                .await
-                .unwrap_or_else(|error| {
-                    tracing::debug!(%error, "cannot compare the files with the state");
-                    Duration::ZERO
-                });
+            let compared = self.repair(is_whole, &mut known).await.map_err(Into::into);
+            let compared = task.report(compared).unwrap_or_default();
             let mut pause = self.repair_interval().min(self.settings.sweep_interval);
             match (is_whole, compared * limits::FILE_REPAIR_PAUSE_FACTOR) {
                 (true, least) => (whole_at, rest) = (Instant::now(), least),
                 (false, least) => pause = pause.max(least),
             }
-            let mut leadership = self.consensus.leadership_watch();
-            let stopped = async { while leadership.changed().await.is_ok() {} };
             tokio::select! {
-                () = stopped => return,
                 () = raft.files_wanted() => {
                     // The leader repeats its question until this node has all files.
                     if asked_at.is_none_or(|at| at.elapsed() >= rest) {
@@ -115,7 +108,7 @@ impl FileService {
         let began = Instant::now();
         let view = self.consensus.local_view();
         let state = Arc::clone(&view.state);
-        let motion = self.blocking(move || Motion::of(&*state)).await?;
+        let motion = self.consensus.blocking(move || Motion::of(&*state)).await?;
         if let Some(period) = known.motion.returned_from(motion) {
             known.complete_before = known.complete_before.min(period);
         }

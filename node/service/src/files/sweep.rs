@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use prost::Message;
 use sql::Catalog;
@@ -30,16 +30,14 @@ use super::repair::{file_of, record};
 use super::uses::{HOLDERS, Tables};
 use crate::limits::{FILE_SWEEP_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 use crate::requests::call::CallFailure;
-use crate::state::consensus::stopping;
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
-/// Timeout of a proposal. The next sweep repeats one that failed.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A log entry gets no further records once it has this many bytes of them.
 const ENTRY_BYTES: usize = 1024 * 1024;
 
 impl FileService {
     /// Removes unused files for as long as the node runs. Does nothing on a follower.
-    pub async fn remove_unused(self) {
+    pub(crate) async fn remove_unused(self, mut task: Task) {
         let mut led_in = None;
         loop {
             let began = Instant::now();
@@ -49,21 +47,12 @@ impl FileService {
             // that.
             if let Some(term) = leads_in
                 && led_in == leads_in
-                && let Err(failure) = self.sweep(term).await
             {
-                tracing::debug!(
-                    ?failure,
-                    "searching for unused files failed; trying again later"
-                );
+                task.report(self.sweep(term).await);
             }
             led_in = leads_in;
             let pause = began.elapsed() * FILE_SWEEP_PAUSE_FACTOR;
-            let pause = pause.max(self.settings.sweep_interval);
-            let mut leadership = self.consensus.leadership_watch();
-            let stopped = async { while leadership.changed().await.is_ok() {} };
-            if tokio::time::timeout(pause, stopped).await.is_ok() {
-                return;
-            }
+            tokio::time::sleep(pause.max(self.settings.sweep_interval)).await;
         }
     }
 
@@ -77,12 +66,12 @@ impl FileService {
         };
         self.change(term, period.into_envelope()).await?;
 
-        let mut sweep = self.blocking(move || Sweep::begin(state)).await?;
+        let mut sweep = self.consensus.blocking(move || Sweep::begin(state)).await?;
         while sweep.has_more() {
             let (state, began) = (self.state_in(term).await?, Instant::now());
             let (catalog, archived) = (self.catalog.clone(), self.consensus.raft().archived());
             let step = move || Ok((sweep.step(&catalog, state, archived)?, sweep));
-            let (envelope, rest) = self.blocking(step).await?;
+            let (envelope, rest) = self.consensus.blocking(step).await?;
             let pause = began.elapsed();
             sweep = rest;
             if let Some(envelope) = envelope {
@@ -115,15 +104,6 @@ impl FileService {
             tracing::debug!(?rejection, "files have changed since the step was planned");
         }
         Ok(())
-    }
-
-    /// Reads the state on a thread that may block.
-    pub(super) async fn blocking<T: Send + 'static>(
-        &self,
-        read: impl FnOnce() -> storage::Result<T> + Send + 'static,
-    ) -> types::Result<T> {
-        let read = tokio::task::spawn_blocking(read).await;
-        self.consensus.stored(read.map_err(|_| stopping())?)
     }
 }
 

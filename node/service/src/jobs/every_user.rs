@@ -12,16 +12,21 @@ use types::{Error, ErrorCode};
 use super::{JobService, PAUSE_DIVISOR, PROPOSE_TIMEOUT};
 use crate::limits::{JOB_STEP_OWNERS_MAX, JOB_TURN_MS};
 use crate::requests::call::CallFailure;
+use crate::upkeep::driver::Task;
 
 impl JobService {
     /// Runs the steps of these jobs with `write`, for as long as the node runs. Does nothing on a
     /// follower.
-    pub async fn run_every_user<F>(&self, write: impl Fn(Arc<Job>, OwnersStep) -> F)
-    where
+    pub(crate) async fn run_every_user<F>(
+        &self,
+        write: impl Fn(Arc<Job>, OwnersStep) -> F,
+        task: Task,
+    ) where
         F: Future<Output = Result<(), CallFailure>>,
     {
         let work = || self.work_for_owners(&write);
-        self.while_leading(&self.started_every_user, work).await;
+        self.while_leading(&self.started_every_user, work, task)
+            .await;
     }
 
     /// Lets the jobs take turns until none has a further owner, or the steps of all fail.

@@ -17,6 +17,7 @@ use super::{JobService, PROPOSE_TIMEOUT};
 use crate::limits::{EXPIRY_INTERVAL_MS, EXPIRY_PAUSE_MS, EXPIRY_RESTART_MS, RETENTION_PAUSE_MS};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::stopping;
+use crate::upkeep::driver::Task;
 
 /// See [`EXPIRY_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(EXPIRY_INTERVAL_MS);
@@ -54,31 +55,24 @@ impl Places {
 
 impl JobService {
     /// Removes expired rows for as long as the node runs. Does nothing on a follower.
-    pub async fn remove_expired_rows(self) {
-        let mut leadership = self.consensus.leadership_watch();
-        let mut places = Places::default();
-        let mut pause = INTERVAL;
+    pub(crate) async fn remove_expired_rows(self, mut task: Task) {
+        let (mut places, mut pause) = (Places::default(), INTERVAL);
         loop {
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
-            }
-            pause = INTERVAL;
-            if !leadership.borrow_and_update().is_leader {
-                continue;
-            }
+            task.pause(pause, |now| now.is_leader).await;
             let began = Instant::now();
-            match self.expiry_round(&mut places).await {
-                // Leave at least half of the time to other writes.
-                Ok(next) => pause = next.max(began.elapsed()),
-                Err(failure) => {
-                    tracing::debug!(?failure, "removing expired rows failed; trying again later");
-                }
-            }
+            let next = self.expiry_round(&mut places, &mut task).await;
+            let next = task.report(next);
+            // Leave at least half of the time to other writes.
+            pause = next.map_or(INTERVAL, |next| next.max(began.elapsed()));
         }
     }
 
     /// Removes some expired rows of each table. Returns the time until the next round is due.
-    async fn expiry_round(&self, places: &mut Places) -> Result<Duration, CallFailure> {
+    async fn expiry_round(
+        &self,
+        places: &mut Places,
+        task: &mut Task,
+    ) -> Result<Duration, CallFailure> {
         let state = self.consensus.local_view().state;
         let tables = self.consensus.stored(self.catalog.all_tables(&*state))?;
         // Each node removes the rows of tables in memory itself.
@@ -94,13 +88,12 @@ impl JobService {
                     stepped => due = stepped.map(|_| Duration::ZERO),
                 }
             }
-            match due {
-                Ok(due) => next = next.min(due),
-                Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
-                Err(failure) => {
-                    let table = table.record.qualified_name();
-                    tracing::debug!(?failure, table, "removing expired rows failed");
-                }
+            if let Err(CallFailure::NotLeader) = due {
+                return due;
+            }
+            let span = tracing::warn_span!("expiry", table = table.record.qualified_name());
+            if let Some(due) = span.in_scope(|| task.report(due)) {
+                next = next.min(due);
             }
         }
         Ok(next)

@@ -41,9 +41,7 @@ pub use self::schedules::{Overdue, overdue};
 use crate::requests::call::CallFailure;
 use crate::sql::render;
 use crate::state::consensus::{Consensus, View, stopping, too_late};
-
-/// Timeout of a proposal. A step that is lost is planned again.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
 /// While others write, the pause after a step is the step's duration divided by this.
 const PAUSE_DIVISOR: u32 = 4;
@@ -89,31 +87,20 @@ impl JobService {
     }
 
     /// Runs the steps of all jobs for as long as the node runs. Does nothing on a follower.
-    pub async fn run(self) {
-        self.while_leading(&self.started, || self.work()).await;
+    pub(crate) async fn run(self, task: Task) {
+        let work = || self.work();
+        self.while_leading(&self.started, work, task).await;
     }
 
     /// Does `work` on the leader after each wake-up, and at intervals.
-    async fn while_leading<F>(&self, woken: &Notify, work: impl Fn() -> F)
+    async fn while_leading<F>(&self, woken: &Notify, work: impl Fn() -> F, mut task: Task)
     where
         F: Future<Output = Result<(), CallFailure>>,
     {
-        let mut leadership = self.consensus.leadership_watch();
+        let interval = Duration::from_millis(JOB_LOOK_INTERVAL_MS);
         loop {
-            if leadership.borrow_and_update().is_leader {
-                match work().await {
-                    Ok(()) | Err(CallFailure::NotLeader) => {}
-                    Err(failure) => {
-                        tracing::warn!(?failure, "background job step failed; retrying");
-                    }
-                }
-            }
-            let look = tokio::time::sleep(Duration::from_millis(JOB_LOOK_INTERVAL_MS));
-            tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = woken.notified() => {}
-                () = look => {}
-            }
+            task.pause_or(woken, interval, |now| now.is_leader).await;
+            task.report(work().await);
         }
     }
 

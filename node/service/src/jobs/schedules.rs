@@ -16,6 +16,7 @@ use types::schema::{Table, Topic};
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::limits::DUE_INTERVAL_MS;
 use crate::requests::call::CallFailure;
+use crate::upkeep::driver::Task;
 use crate::upkeep::logged::logged;
 
 /// See [`DUE_INTERVAL_MS`].
@@ -110,42 +111,26 @@ fn schedules(
 
 impl JobService {
     /// Appends scheduled messages for as long as the node runs. Does nothing on a follower.
-    pub async fn send_due_messages(self) {
-        let mut leadership = self.consensus.leadership_watch();
-        let (mut places, mut cron_has_failed) = (Places::new(), false);
-        while leadership.wait_for(|now| now.ready_to_plan).await.is_ok() {
+    pub(crate) async fn send_due_messages(self, mut task: Task) {
+        let (mut places, mut pause) = (Places::new(), INTERVAL);
+        loop {
+            task.pause(pause, |now| now.ready_to_plan).await;
             let began = Instant::now();
-            let pause = match self.send_round(&mut places, &mut cron_has_failed).await {
+            let has_sent = self.send_round(&mut places, &mut task).await;
+            pause = match task.report(has_sent) {
                 // Leave at least half of the time to other writes.
-                Ok(true) => began.elapsed().min(INTERVAL),
-                Ok(false) => INTERVAL,
-                Err(failure) => {
-                    tracing::debug!(?failure, "sending scheduled messages failed; trying again");
-                    INTERVAL
-                }
+                Some(true) => began.elapsed().min(INTERVAL),
+                _ => INTERVAL,
             };
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
-            }
         }
     }
 
     /// Proposes some messages of each schedule. Returns false if none was due.
-    async fn send_round(
-        &self,
-        places: &mut Places,
-        cron_has_failed: &mut bool,
-    ) -> Result<bool, CallFailure> {
-        let mut has_sent = false;
-        match self.fire_schedules().await {
-            Ok(sent) => (has_sent, *cron_has_failed) = (sent, false),
+    async fn send_round(&self, places: &mut Places, task: &mut Task) -> Result<bool, CallFailure> {
+        let mut has_sent = match self.fire_schedules().await {
             Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
-            Err(_) if *cron_has_failed => {}
-            Err(failure) => {
-                tracing::warn!(?failure, "the messages of schedules wait; retrying");
-                *cron_has_failed = true;
-            }
-        }
+            fired => task.report(fired) == Some(true),
+        };
         let mut known = std::mem::take(places);
         let all = schedules(&self.catalog, &*self.consensus.local_view().state);
         for (table, topic) in self.consensus.stored(all)? {
@@ -156,11 +141,12 @@ impl JobService {
             match self.send_some(id, place).await {
                 Ok(sent) => (has_sent, place.has_failed) = (has_sent || sent, false),
                 Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
-                Err(_) if place.has_failed => {}
+                Err(_) if place.has_failed => task.count_failure(),
                 Err(failure) => {
                     let (table, topic) = id;
                     tracing::warn!(?failure, table, topic, "scheduled messages wait; retrying");
                     place.has_failed = true;
+                    task.count_failure();
                 }
             }
         }

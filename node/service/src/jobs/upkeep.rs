@@ -13,6 +13,7 @@ use super::{JobService, PROPOSE_TIMEOUT};
 use crate::files::index;
 use crate::limits::JOB_LOOK_INTERVAL_MS;
 use crate::requests::call::CallFailure;
+use crate::upkeep::driver::Task;
 
 /// Time after a jump of the clock in which schedules are examined, because transactions from before
 /// the jump can still commit.
@@ -22,39 +23,25 @@ type Planning = fn(&Planner, &Arc<dyn Snapshot>, WallTimeUs) -> sql::Result<Opti
 
 impl JobService {
     /// Does this work for as long as the node runs. Does nothing on a follower.
-    pub async fn keep_up(self) {
-        let mut leadership = self.consensus.leadership_watch();
-        let mut rewound_in = 0;
+    pub(crate) async fn keep_up(self, mut task: Task) {
+        let interval = Duration::from_millis(JOB_LOOK_INTERVAL_MS);
+        let (mut rewound_in, mut pause, wake) = (0, interval, &self.upkeep_wanted);
         loop {
-            let (began, mut pause) = (Instant::now(), Duration::from_millis(JOB_LOOK_INTERVAL_MS));
-            let now = leadership.borrow_and_update().clone();
-            if now.ready_to_plan {
-                for result in [
-                    self.rewind_schedules(now.term, &mut rewound_in).await,
-                    self.switch_zones().await,
-                    self.repair().await,
-                    self.count_some().await,
-                    self.index_files().await,
-                ] {
-                    match result {
-                        // Leave at least half of the time to other writes.
-                        Ok(true) => pause = began.elapsed(),
-                        Ok(false) => {}
-                        Err(CallFailure::Error(error)) if !error.retryable() => {
-                            let failure = CallFailure::Error(error);
-                            tracing::warn!(?failure, "upkeep failed; trying again later");
-                        }
-                        Err(failure) => {
-                            tracing::debug!(?failure, "upkeep failed; trying again later");
-                        }
-                    }
-                }
-            }
-            tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = self.upkeep_wanted.notified() => {}
-                () = tokio::time::sleep(pause) => {}
-            }
+            let now = task.pause_or(wake, pause, |now| now.ready_to_plan).await;
+            let began = Instant::now();
+            let results = [
+                self.rewind_schedules(now.term, &mut rewound_in).await,
+                self.switch_zones().await,
+                self.repair().await,
+                self.count_some().await,
+                self.index_files().await,
+            ];
+            let has_worked = results.map(|of| task.report(of)).contains(&Some(true));
+            // Leave at least half of the time to other writes.
+            pause = match has_worked {
+                true => began.elapsed(),
+                false => interval,
+            };
         }
     }
 

@@ -19,7 +19,8 @@ use crate::limits::CHANGES_INTERVAL_MS;
 use crate::requests::call::{Call, CallFailure, Caller, Reply};
 use crate::requests::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::requests::operation::{Access, Operation, Retry, ServedBy};
-use crate::state::consensus::{View, stopping};
+use crate::state::consensus::View;
+use crate::upkeep::driver::Task;
 
 /// Starts or renews the change log of a table that the caller may read.
 pub struct Follow;
@@ -95,19 +96,11 @@ impl LiveService {
     }
 
     /// Shortens and stops change logs for as long as the node runs. Does nothing on a follower.
-    pub async fn tend_logs(self) {
-        let mut leadership = self.consensus.leadership_watch();
+    pub(crate) async fn tend_logs(self, mut task: Task) {
         let interval = Duration::from_millis(CHANGES_INTERVAL_MS);
-        while leadership.wait_for(|now| now.ready_to_plan).await.is_ok() {
-            if let Err(failure) = self.tend_once().await {
-                tracing::debug!(
-                    ?failure,
-                    "shortening change logs failed; trying again later"
-                );
-            }
-            if let Ok(Err(_)) = tokio::time::timeout(interval, leadership.changed()).await {
-                return;
-            }
+        loop {
+            task.pause(interval, |now| now.ready_to_plan).await;
+            task.report(self.tend_once().await);
         }
     }
 
@@ -116,8 +109,7 @@ impl LiveService {
         let (view, term) = self.consensus.planning_view(deadline).await?;
         let (catalog, now) = (self.catalog.clone(), self.consensus.raft().now().wall_time);
         let plan = move || due_writes(&catalog, &*view.state, now);
-        let planned = tokio::task::spawn_blocking(plan).await;
-        for write in self.consensus.stored(planned.map_err(|_| stopping())?)? {
+        for write in self.consensus.blocking(plan).await? {
             // If the write is stale, the next round plans it again.
             let envelope = Envelope { term, ..write };
             self.consensus.propose(envelope, deadline).await?;

@@ -28,6 +28,7 @@ pub struct Metrics {
     statements: ByName<Statements>,
     delivered: AtomicU64,
     keys_read: AtomicU64,
+    task_failures: ByName<AtomicU64>,
 }
 
 /// Durations of one operation's requests, by HTTP status.
@@ -86,6 +87,18 @@ impl Metrics {
     /// Counts keys that a statement or a subscription has read.
     pub fn keys_read(&self, keys: u64) {
         self.keys_read.fetch_add(keys, Ordering::Relaxed);
+    }
+
+    /// Counts failures of a background loop. A count of 0 only adds its name.
+    pub fn task_failed(&self, task: &'static str, count: u64) {
+        let failures = self.task_failures.get(task);
+        failures.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Returns the name and the number of failures of each background loop.
+    pub fn task_failures(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let all = self.task_failures.iter();
+        all.map(|(task, count)| (task, count.load(Ordering::Relaxed)))
     }
 
     /// Returns the number of keys that statements and subscriptions have read.

@@ -25,6 +25,7 @@ use types::{ErrorCode, Result, SqlState};
 use crate::limits::{REPLAN_MAX, TEMPORARY_SESSION_SILENCE_MAX_MS};
 use crate::requests::call::{Call, CallFailure};
 use crate::state::consensus::{Consensus, View, stopping, too_late};
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
 /// Start of the error message for a session whose temporary tables were dropped.
 const TABLES_LOST: &str = "terminating connection: its temporary tables are lost";
@@ -33,8 +34,6 @@ const TABLES_LOST: &str = "terminating connection: its temporary tables are lost
 const INTERVAL: Duration = Duration::from_millis(TEMPORARY_SESSION_INTERVAL_MS);
 /// See [`TEMPORARY_SESSION_SILENCE_MAX_MS`].
 const SILENCE_MAX: Duration = Duration::from_millis(TEMPORARY_SESSION_SILENCE_MAX_MS);
-/// Timeout for dropping the tables of a session. The next round tries again.
-const DROP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The sessions with temporary tables. Clones are cheap.
 #[derive(Clone)]
@@ -104,34 +103,24 @@ impl TemporarySessions {
 
     /// Drops the tables of sessions that have ended, for as long as the node runs. Does nothing on
     /// a follower.
-    pub async fn run(self) {
-        let mut leadership = self.consensus.leadership_watch();
+    pub(crate) async fn run(self, mut task: Task) {
         loop {
-            if let Ok(Err(_)) = tokio::time::timeout(INTERVAL, leadership.changed()).await {
-                return;
-            }
-            let now = leadership.borrow_and_update().clone();
-            if !now.is_leader {
-                continue;
-            }
-            if let Err(failure) = self.drop_silent(now.term).await {
-                tracing::debug!(
-                    ?failure,
-                    "dropping temporary tables failed; trying again later"
-                );
-            }
+            let now = task.pause(INTERVAL, |now| now.is_leader).await;
+            let dropped = self.drop_silent(now.term, &task).await;
+            task.report(dropped);
         }
     }
 
-    async fn drop_silent(&self, term: Term) -> Result<(), CallFailure> {
+    async fn drop_silent(&self, term: Term, task: &Task) -> Result<(), CallFailure> {
         let state = self.consensus.local_view().state;
         let all = self.catalog.temporary_namespaces(&*state);
         let all = self.consensus.stored(all)?.into_iter();
         let all: BTreeSet<String> = all.map(|found| found.record.name.clone()).collect();
         let silent = self.heard.lock().silent(term, &all, Instant::now());
         for name in silent {
-            match self.end(&name, Instant::now() + DROP_TIMEOUT).await {
+            match self.end(&name, Instant::now() + PROPOSE_TIMEOUT).await {
                 Err(failure) if !concerns_all(&failure) => {
+                    task.count_failure();
                     tracing::warn!(
                         session = %name,
                         ?failure,

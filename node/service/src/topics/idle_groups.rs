@@ -9,26 +9,15 @@ use super::TopicService;
 use super::retention::pauses;
 use crate::limits::{GROUP_IDLE_INTERVAL_MS, GROUPS_REMOVED_MAX};
 use crate::requests::call::CallFailure;
-use crate::state::consensus::stopping;
-
-/// Timeout of a proposal. The next round repeats one that failed.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
 impl TopicService {
     /// Removes unused groups for as long as the node runs. Does nothing on a follower.
-    pub async fn remove_unused_groups(self) {
-        let mut leadership = self.consensus.leadership_watch();
+    pub(crate) async fn remove_unused_groups(self, mut task: Task) {
+        let interval = Duration::from_millis(GROUP_IDLE_INTERVAL_MS);
         loop {
-            if leadership.borrow_and_update().is_leader
-                && let Err(failure) = self.remove_unused_now().await
-            {
-                // This happens if a member runs an older version, or if another node leads by now.
-                tracing::debug!(?failure, "removing unused consumer groups failed");
-            }
-            let pause = Duration::from_millis(GROUP_IDLE_INTERVAL_MS);
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
-            }
+            task.pause(interval, |now| now.is_leader).await;
+            task.report(self.remove_unused_now().await);
         }
     }
 
@@ -44,8 +33,7 @@ impl TopicService {
             .await?;
         let now = raft.now().wall_time;
         let look = move || topics::groups::unused(&*view.state, now, GROUPS_REMOVED_MAX);
-        let looked = tokio::task::spawn_blocking(look).await;
-        let due = self.consensus.stored(looked.map_err(|_| stopping())?)?;
+        let due = self.consensus.blocking(look).await?;
         if due.is_empty() {
             return Ok(());
         }

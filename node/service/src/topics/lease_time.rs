@@ -15,10 +15,9 @@ use types::ids::{LeaseTimeMs, LogIndex, Term};
 use super::TopicService;
 use crate::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
 use crate::requests::call::CallFailure;
-use crate::state::consensus::{View, stopping};
+use crate::state::consensus::View;
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
-/// Timeout of a proposal. The next round tries again.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A restart loses at most this part of the time that a long lease or delay has left.
 const LOST_PART: u64 = 50;
 /// The search for the next end reads the counts of all users. It takes at most this part of the
@@ -51,18 +50,12 @@ fn is_due(now: LeaseTimeMs, recorded: LeaseTimeMs, next: LeaseTimeMs, is_new_lea
 
 impl TopicService {
     /// Records the lease time for as long as the node runs. Does nothing on a follower.
-    pub async fn keep_lease_time(self) {
-        let mut leadership = self.consensus.leadership_watch();
+    pub(crate) async fn keep_lease_time(self, mut task: Task) {
         let mut known = Known::default();
+        let pause = Duration::from_millis(LEASE_TIME_RECORD_MS);
         loop {
-            let pause = Duration::from_millis(LEASE_TIME_RECORD_MS);
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
-            }
-            let leads = leadership.borrow_and_update().ready_to_plan;
-            if leads && let Err(failure) = self.record_lease_time(&mut known).await {
-                tracing::debug!(?failure, "writing the lease time failed; trying again");
-            }
+            task.pause(pause, |now| now.ready_to_plan).await;
+            task.report(self.record_lease_time(&mut known).await);
         }
     }
 
@@ -89,8 +82,7 @@ impl TopicService {
                 let count = topics::message_limits::next_end(&*state, recorded)?;
                 Ok((lease.into_iter().chain(count).min(), began.elapsed()))
             };
-            let found = tokio::task::spawn_blocking(find).await;
-            let (next, took) = self.consensus.stored(found.map_err(|_| stopping())?)?;
+            let (next, took) = self.consensus.blocking(find).await?;
             known.next_deadline = next;
             known.search_from = Some(began + took * SEARCH_PART);
             known.index = index;

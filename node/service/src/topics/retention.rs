@@ -4,7 +4,6 @@
 //! The age of a message is the difference between the cluster's time and the message's timestamp.
 //! After a jump of the clock, retention pauses, because deleted messages cannot be restored.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,67 +18,44 @@ use super::TopicService;
 use crate::limits::{RETENTION_INTERVAL_MS, RETENTION_PAUSE_MS, RETENTION_SCAN_MAX};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::View;
-
-/// Timeout for the proposals of a round. The next round repeats those that failed.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::upkeep::driver::{PROPOSE_TIMEOUT, Task};
 
 /// The last partition that was checked. None if the next round starts with the first partition.
 type Progress = Option<(TopicId, PartitionId)>;
 
 impl TopicService {
     /// Deletes messages by retention for as long as the node runs. Does nothing on a follower.
-    pub async fn keep_retention(self) {
-        let mut leadership = self.consensus.leadership_watch();
-        let mut progress = None;
+    pub(crate) async fn keep_retention(self, mut task: Task) {
+        let (mut progress, interval) = (None, Duration::from_millis(RETENTION_INTERVAL_MS));
         loop {
-            let pause = Duration::from_millis(RETENTION_INTERVAL_MS);
-            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-                return;
-            }
+            task.pause(interval, |now| now.is_leader).await;
             // While a round cannot check everything, start the next one without a pause.
-            while leadership.borrow().is_leader {
-                match self.retention_round(&mut progress).await {
-                    Ok(ControlFlow::Continue(())) => {}
-                    Ok(ControlFlow::Break(())) => break,
-                    Err(failure) => {
-                        tracing::debug!(?failure, "message retention failed; trying again later");
-                        break;
-                    }
-                }
-            }
+            while task.report(self.retention_round(&mut progress).await) == Some(false) {}
         }
     }
 
-    /// Runs one bounded round. Returns [`ControlFlow::Break`] if all partitions were checked.
-    async fn retention_round(
-        &self,
-        progress: &mut Progress,
-    ) -> Result<ControlFlow<()>, CallFailure> {
+    /// Runs one bounded round. Returns true if all partitions were checked.
+    async fn retention_round(&self, progress: &mut Progress) -> Result<bool, CallFailure> {
         let raft = self.consensus.raft();
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (View { state, .. }, term) = self.consensus.planning_view(deadline).await?;
         let (catalog, now, after) = (self.catalog.clone(), raft.now().wall_time, *progress);
         // Check this after reading `now`, because the clock could jump in between.
         if pauses(raft.since_wall_jump()) {
-            return Ok(ControlFlow::Break(()));
+            return Ok(true);
         }
         let look = move || look(&catalog, &state, now, after);
-        let looked = tokio::task::spawn_blocking(look).await;
-        let looked = looked.map_err(|_| crate::state::consensus::stopping())?;
         let DueMessages {
             due,
             seen_all,
             last,
-        } = self.consensus.stored(looked)?;
+        } = self.consensus.blocking(look).await?;
         for write in due.into_iter().map(cut) {
             let envelope = Envelope { term, ..write };
             self.consensus.propose(envelope, deadline).await?;
         }
         *progress = last.filter(|_| !seen_all);
-        Ok(match seen_all {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        })
+        Ok(seen_all)
     }
 }
 

@@ -17,12 +17,10 @@ use types::command::{
 use types::ids::{LogIndex, WallTimeUs};
 use types::limits::{AUDIT_KEEP_MS, AUDIT_PART_LINES};
 
+use super::driver::{PROPOSE_TIMEOUT, Task};
 use crate::limits::{AUDIT_INTERVAL_MS, AUDIT_SCAN_MAX, RETENTION_PAUSE_MS};
 use crate::requests::call::CallFailure;
-use crate::state::consensus::{Consensus, stopping};
-
-/// Timeout of a proposal. The next round repeats one that failed.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::state::consensus::Consensus;
 
 /// A run of consecutive lines.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,27 +40,19 @@ struct Counted {
 }
 
 /// Removes lines from a section for as long as the node runs. Does nothing on a follower.
-pub async fn keep_retention(consensus: Consensus, section: AuditSection) {
-    let mut leadership = consensus.leadership_watch();
+pub(super) async fn keep_retention(consensus: Consensus, section: AuditSection, mut task: Task) {
     let mut counted = Counted::default();
     let mut all_seen = true;
     loop {
         // While lines are left to count, start the next round almost at once. Each round counts a
         // limited number of lines.
         let pause = Duration::from_millis(if all_seen { AUDIT_INTERVAL_MS } else { 1 });
-        if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
-            return;
-        }
-        if !leadership.borrow_and_update().is_leader {
+        if task.pause(pause, |_| true).await.is_leader
+            && let Some(seen) = task.report(round(&consensus, section, &mut counted).await)
+        {
+            all_seen = seen;
+        } else {
             (counted, all_seen) = (Counted::default(), true);
-            continue;
-        }
-        match round(&consensus, section, &mut counted).await {
-            Ok(seen) => all_seen = seen,
-            Err(failure) => {
-                tracing::debug!(?failure, "audit log retention failed; trying again later");
-                (counted, all_seen) = (Counted::default(), true);
-            }
         }
     }
 }
@@ -82,9 +72,8 @@ async fn round(
     let deadline = Instant::now() + PROPOSE_TIMEOUT;
     let (view, term) = consensus.planning_view(deadline).await?;
     let (state, before) = (Arc::clone(&view.state), std::mem::take(counted));
-    let count = tokio::task::spawn_blocking(move || before.count(&state, section, AUDIT_SCAN_MAX));
-    let count = count.await.map_err(|_| stopping())?;
-    let (mut now_counted, all_seen) = consensus.stored(count)?;
+    let count = move || before.count(&state, section, AUDIT_SCAN_MAX);
+    let (mut now_counted, all_seen) = consensus.blocking(count).await?;
     let keep_us = i64::try_from(AUDIT_KEEP_MS * 1_000).unwrap_or(i64::MAX);
     let oldest = raft.now().wall_time.saturating_sub(keep_us);
     if let Some(last) = now_counted.remove_due(oldest, section.lines_max()) {

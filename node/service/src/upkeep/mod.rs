@@ -1,5 +1,6 @@
 //! The work that no client has requested. Most loops stand beside the service that they maintain.
 
-pub mod audit;
+mod audit;
 pub mod background;
+pub(crate) mod driver;
 pub mod logged;

@@ -196,7 +196,7 @@ impl FileService {
             // An older state would lack the records of the newest objects.
             let state = self.latest_view().await?.state;
             let strays = move || steps::strays(&*state, place, names);
-            let strays = self.blocking(strays).await?;
+            let strays = self.consensus.blocking(strays).await?;
             for name in strays.unknown {
                 unknown.add(&format!("{}/{name}", objects.url));
             }

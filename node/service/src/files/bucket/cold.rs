@@ -153,7 +153,8 @@ impl FileService {
             }
             Ok(store.cache().bytes())
         };
-        let (bytes, report) = (self.blocking(release).await?, &self.settings.report);
+        let bytes = self.consensus.blocking(release).await?;
+        let report = &self.settings.report;
         report.send_modify(|report| report.file_cache_bytes = bytes);
         Ok(())
     }

@@ -18,34 +18,37 @@ use super::{object, steps};
 use crate::files::{FileService, NODE};
 use crate::limits;
 use crate::requests::call::CallFailure;
+use crate::upkeep::driver::{self, Driver};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(limits::BUCKET_LOOK_INTERVAL_MS);
 
 impl FileService {
     /// Starts the tasks that only read, and end with the node.
-    pub fn watch_bucket(&self) {
+    pub(crate) fn watch_bucket(&self, driver: &Driver) {
         for task in [Task::Check, Task::Count] {
-            tokio::spawn(self.clone().repeat(task));
+            driver.spawn("bucket", |handle| self.clone().repeat(task, handle));
         }
     }
 
     /// Starts the other tasks, which end with the node. Most do nothing until `files_to` is set.
-    pub fn start_bucket_tasks(&self) {
+    pub(crate) fn start_bucket_tasks(&self, driver: &Driver) {
         use Task::*;
         for task in [Walk, Move, Delete, DeleteAgain, List, FindLost] {
-            tokio::spawn(self.clone().repeat(task));
+            driver.spawn("bucket", |handle| self.clone().repeat(task, handle));
         }
     }
 
-    async fn repeat(self, task: Task) {
+    async fn repeat(self, task: Task, mut handle: driver::Task) {
         let (mut progress, mut search) = (Progress::default(), Search::default());
         loop {
             let began = Instant::now();
-            if let Err(failure) = self.round(task, &mut progress, &mut search).await {
-                tracing::debug!(?task, ?failure, "work on the bucket ended early");
-            }
+            let round = self.round(task, &mut progress, &mut search).await;
+            let round = tracing::warn_span!("bucket", ?task).in_scope(|| handle.report(round));
             let rest = began.elapsed() * limits::FILE_REPAIR_PAUSE_FACTOR;
             let (sweep, has_failed) = (self.settings.sweep_interval, self.end_round(task, began));
+            if has_failed && round.is_some() {
+                handle.count_failure();
+            }
             let check = sweep.min(Duration::from_millis(limits::BUCKET_CHECK_INTERVAL_MS));
             let pause = match (task, has_failed) {
                 (Task::Check, false) | (Task::DeleteAgain | Task::List | Task::FindLost, true) => {
@@ -55,11 +58,7 @@ impl FileService {
                 (Task::Count, _) => LOOK_INTERVAL.max(rest),
                 _ => LOOK_INTERVAL,
             };
-            let mut leadership = self.consensus.leadership_watch();
-            let stopped = async { while leadership.changed().await.is_ok() {} };
-            if tokio::time::timeout(pause, stopped).await.is_ok() {
-                return;
-            }
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -113,7 +112,7 @@ impl FileService {
             false => Ok(0),
         };
         let both = move || Ok((count(Kind::FileMove)?, count(Kind::FileGarbage)?));
-        let (counts, report) = (self.blocking(both).await?, &self.settings.report);
+        let (counts, report) = (self.consensus.blocking(both).await?, &self.settings.report);
         report.send_modify(|report| {
             (report.waiting_files, report.undeleted_files) = counts;
             if !is_leader {
@@ -135,7 +134,7 @@ impl FileService {
         read: impl FnOnce(&dyn Read) -> storage::Result<T> + Send + 'static,
     ) -> Result<T, CallFailure> {
         let state = self.state_in(term).await?;
-        Ok(self.blocking(move || read(&*state)).await?)
+        Ok(self.consensus.blocking(move || read(&*state)).await?)
     }
 
     /// Returns the value of a result, or reports its error to operators.

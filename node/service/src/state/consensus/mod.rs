@@ -320,6 +320,15 @@ impl Consensus {
         self.checked(result.map_err(Fatal::from))
     }
 
+    /// Reads the state on a thread that may block.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> storage::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let read = tokio::task::spawn_blocking(read).await;
+        self.stored(read.map_err(|_| stopping())?)
+    }
+
     /// Like [`Consensus::stored`], for a result of the sql crate. Returns the error of a statement
     /// that was refused.
     pub fn planned<T>(&self, result: sql::Result<T>) -> Result<T, Error> {

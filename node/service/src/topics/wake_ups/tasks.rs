@@ -18,6 +18,7 @@ use crate::limits::{DUE_INTERVAL_MS, WAKE_QUIET_MS, WAKE_REQUESTS_MAX, WAKE_SEAR
 use crate::state::consensus::{View, stopping};
 use crate::topics::TopicService;
 use crate::topics::waiting::wait_for_change;
+use crate::upkeep::driver::Task;
 
 /// Shortest time between two looks at a group. It limits the work for a busy topic.
 const LOOK_MIN: Duration = Duration::from_millis(20);
@@ -46,20 +47,16 @@ impl LimitedSender {
 
 impl TopicService {
     /// Sends wake-ups for as long as the node runs. Does nothing on a follower.
-    pub async fn send_wake_ups(self, sender: Arc<dyn WakeSender>) {
+    pub(crate) async fn send_wake_ups(self, sender: Arc<dyn WakeSender>, mut task: Task) {
         let places = Semaphore::new(WAKE_REQUESTS_MAX);
         let sender = Arc::new(LimitedSender { sender, places });
-        let mut leadership = self.consensus.leadership_watch();
-        while leadership.wait_for(|now| now.ready_to_plan).await.is_ok() {
-            let deposed = async { leadership.wait_for(|now| !now.ready_to_plan).await.is_ok() };
-            tokio::select! {
-                Err(error) = self.search_groups(&sender) => {
-                    tracing::debug!(%error, "searching for groups to wake failed; trying again");
-                }
-                is_running = deposed => if !is_running {
-                    return;
-                },
-            }
+        loop {
+            task.pause(Duration::ZERO, |now| now.ready_to_plan).await;
+            let searched = tokio::select! {
+                searched = self.search_groups(&sender) => searched,
+                _ = task.pause(Duration::ZERO, |now| !now.ready_to_plan) => Ok(()),
+            };
+            task.report(searched.map_err(Into::into));
         }
     }
 

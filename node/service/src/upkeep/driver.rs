@@ -113,3 +113,46 @@ impl Task {
         self.metrics.task_failed(self.name, 1);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::consensus::{disk_full, lost};
+
+    #[tokio::test]
+    async fn a_loop_waits_for_leadership_counts_failures_and_ends_with_raft() {
+        let (raft, leadership) = watch::channel(Leadership::default());
+        let metrics = Arc::default();
+        let driver = Driver {
+            leadership,
+            metrics,
+        };
+        let (rounds, mut warned) = tokio::sync::mpsc::channel(1);
+        driver.spawn("tending", |mut task| async move {
+            assert!(
+                task.pause(Duration::MAX, |now| now.is_leader)
+                    .await
+                    .is_leader
+            );
+            let failures = [
+                CallFailure::NotLeader,
+                CallFailure::Lost(lost()),
+                disk_full().into(),
+            ];
+            for failure in failures {
+                task.report::<()>(Err(failure));
+                rounds.send(task.warned_at.is_some()).await.unwrap();
+            }
+            std::future::pending::<()>().await;
+        });
+        tokio::task::yield_now().await;
+        raft.send_modify(|now| now.is_leader = true);
+        for expected in [false, false, true] {
+            assert_eq!(warned.recv().await, Some(expected));
+        }
+        let counts: Vec<_> = driver.metrics.task_failures().collect();
+        assert_eq!(counts, [("tending", 1)]);
+        drop(raft);
+        assert_eq!(warned.recv().await, None);
+    }
+}

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raft_apply::limits::APPLY_MEMORY_MAX_BYTES;
 use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, Error, parts};
 use types::command::{
@@ -15,7 +16,7 @@ use types::command::{
 use types::ids::{LogIndex, WallTimeUs};
 use types::outcome::Outcome;
 
-use crate::limits::{APPLY_MEMORY_MAX_BYTES, APPLY_RUN_MAX_BYTES};
+use crate::limits::APPLY_RUN_MAX_BYTES;
 
 pub(crate) use self::needs::ArchiverNeeds;
 use crate::applied::AppliedState;

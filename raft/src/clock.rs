@@ -15,6 +15,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+pub use raft_apply::Stamps;
 use tokio::sync::watch;
 use types::ids::{LeaseTimeMs, LogIndex, Term, WallTimeUs};
 
@@ -60,15 +61,6 @@ impl TimeSource for SystemTimeSource {
             .unwrap_or_default();
         WallTimeUs::try_from(since.as_micros()).unwrap_or(WallTimeUs::MAX)
     }
-}
-
-/// The time stamps of an entry.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamps {
-    /// Lease time, in ms.
-    pub lease_time: LeaseTimeMs,
-    /// Wall time, in µs since 1970.
-    pub wall_time: WallTimeUs,
 }
 
 /// The last entry with time stamps that this node has applied.

@@ -25,14 +25,6 @@ pub const APPLY_BACKLOG_MAX_BYTES: u64 = 128 * MIB as u64;
 pub const APPLY_RUN_MAX_ENTRIES: usize = 1_000;
 /// Maximum size of the entries that apply processes in one run.
 pub const APPLY_RUN_MAX_BYTES: usize = 4 * MIB;
-/// Size of the postings that one log entry changes with its rows. Beyond: further rows are pending
-/// until the leader catches up. A new value needs a new version of apply.
-pub const ENTRY_POSTINGS_BYTES: usize = 8 * MIB;
-/// Size of the changes of a staged Envelope that apply keeps in memory. Beyond: it writes them to
-/// the state, where readers do not see them before the end of the run.
-///
-/// The build with planted bugs has a tenth of it, for the tests of size.
-pub const APPLY_MEMORY_MAX_BYTES: usize = 32 * MIB / if cfg!(feature = "planted") { 10 } else { 1 };
 /// Maximum size of the log entries in one replication message. A single entry can be larger.
 pub const REPLICATION_READ_MAX_BYTES: usize = MIB;
 /// Maximum number of changes that wait for the log's writer thread. Beyond: the Raft task waits.
@@ -125,8 +117,3 @@ pub const LOG_STALL_MAX_MS: u64 = 1_500;
 pub const STATUS_ERROR_MAX_CHARS: usize = 500;
 /// Names of files or objects in one list of a member's status. Beyond: they are only counted.
 pub const STATUS_NAMES_MAX: usize = 10;
-/// Maximum number of expired idempotency keys that one Envelope removes.
-pub const IDEMPOTENCY_SWEEP_MAX: usize = 4;
-/// Maximum number of the objects and commands that the description of a write names. Beyond: it
-/// ends with "and more".
-pub const DESCRIBED_PARTS_MAX: usize = 20;

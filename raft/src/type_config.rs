@@ -8,6 +8,7 @@ use openraft::impls::{BoxedErrorSource, InlineBatch};
 use openraft::raft::responder::Responder;
 use openraft_rt_tokio::TokioRuntime;
 use prost::Message as _;
+use raft_apply::UndecodableProposal;
 use types::ids::{NodeId, Term};
 use types::outcome::Outcome;
 
@@ -80,14 +81,6 @@ impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.rpc, self.version)
     }
-}
-
-/// The bytes of a proposal cannot be decoded by this version.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("proposal of {bytes} bytes cannot be decoded: {source}")]
-pub struct UndecodableProposal {
-    bytes: usize,
-    source: prost::DecodeError,
 }
 
 /// A [`types::command::Entry`] in the log, as bytes. Clones share the bytes.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use openraft::storage::ApplyResponder;
+use raft_apply::limits::APPLY_MEMORY_MAX_BYTES;
 use storage::Batch;
 use storage::keys::meta;
 use tokio::sync::{mpsc, oneshot};
@@ -18,7 +19,6 @@ use super::recent::RequestId;
 use super::store::StateStore;
 use crate::applied::AppliedState;
 use crate::apply::{self, ApplyFailure, WriteEarly};
-use crate::limits::APPLY_MEMORY_MAX_BYTES;
 use crate::snapshot::{SnapshotDir, SnapshotError};
 use crate::type_config::{
     LogEntry, LogId, Outcomes, Payload, SnapshotMeta, StoredMembership, TypeConfig,

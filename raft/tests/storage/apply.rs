@@ -16,7 +16,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use raft::Stamps;
 use raft::apply::{ApplyFailure, apply_entry, idempotency};
-use raft::limits::IDEMPOTENCY_SWEEP_MAX;
+use raft_apply::limits::IDEMPOTENCY_SWEEP_MAX;
 use storage::keys::{Kind, catalog, meta};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use prost::Message;
-use raft::limits::APPLY_MEMORY_MAX_BYTES;
 use raft::state_machine::{StateMachine, StateStore};
+use raft_apply::limits::APPLY_MEMORY_MAX_BYTES;
 use storage::keys::{Kind, staged as keys};
 use storage::{Durability, Engine, Op, Pair, Snapshot};
 use types::command::{Envelope, Expectation, Staged};

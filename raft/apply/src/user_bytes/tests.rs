@@ -10,7 +10,7 @@ use types::outcome::Outcome;
 use types::value::Value;
 
 use super::*;
-use crate::apply::apply_entry;
+use crate::apply_entry;
 
 fn apply(batch: &mut Batch, commands: Vec<CommandKind>) -> Outcome {
     let envelope = Envelope {

@@ -23,7 +23,7 @@ struct Contents {
 
 /// Returns the user, the commands, the tables and the topics of an envelope. Leaves out what it
 /// cannot read, because the state may be damaged.
-pub(crate) fn describe(read: &dyn Read, envelope: &Envelope) -> String {
+pub fn describe(read: &dyn Read, envelope: &Envelope) -> String {
     let mut contents = Contents::default();
     if let Some(all) = &envelope.staged {
         for number in 0..all.parts {

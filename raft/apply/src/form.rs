@@ -5,14 +5,8 @@ use storage::keys::Kind;
 use storage::{KeyRange, search};
 use types::command::{CommandKind, Envelope, ExpectationKind};
 
-use crate::error::ProposeError;
-
-/// Returns [`ProposeError::Malformed`] if no node could apply the envelope.
-pub fn check_form(envelope: &Envelope) -> Result<(), ProposeError> {
-    check(envelope).map_err(ProposeError::Malformed)
-}
-
-fn check(envelope: &Envelope) -> Result<(), String> {
+/// Returns the reason as an error if no node could apply the envelope.
+pub fn check_form(envelope: &Envelope) -> Result<(), String> {
     for expected in &envelope.expectations {
         match ExpectationKind::try_from(expected.kind).map_err(|error| error.to_string())? {
             ExpectationKind::RangeUnchanged => check_range(&expected.key, &expected.end)?,

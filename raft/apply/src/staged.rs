@@ -115,7 +115,7 @@ pub(super) fn remove(batch: &mut Batch, staged: &Staged) {
 
 /// Applies the first entry of a leader. It removes the parts that earlier leaders have left, whose
 /// envelopes cannot follow any more. A state has none unless all members know them.
-pub(crate) fn begin_term(batch: &mut Batch) -> storage::Result<()> {
+pub fn begin_term(batch: &mut Batch) -> storage::Result<()> {
     let all = KeyRange::prefix(&Kind::Staged.prefix());
     let first = batch.scan(&all, Direction::Forward).next().transpose()?;
     if first.is_some() {

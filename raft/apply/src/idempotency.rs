@@ -20,8 +20,7 @@ use types::ids::{LeaseTimeMs, LogIndex, WallTimeUs};
 use types::limits::IDEMPOTENCY_KEEP_MS;
 use types::outcome::{AppendedRange, CommandResult, Outcome, Rejection, Replayed};
 
-use super::context::EntryContext;
-use crate::clock::Stamps;
+use super::context::{EntryContext, Stamps};
 use crate::limits::IDEMPOTENCY_SWEEP_MAX;
 
 /// The stored response of a request.

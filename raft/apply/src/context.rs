@@ -4,9 +4,16 @@ use topics::ApplyContext;
 use types::command::Entry;
 use types::ids::{LeaseTimeMs, LogIndex, Version, WallTimeUs};
 
-use crate::clock::Stamps;
-
 use crate::limits::ENTRY_POSTINGS_BYTES;
+
+/// The time stamps of an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamps {
+    /// Lease time, in ms.
+    pub lease_time: LeaseTimeMs,
+    /// Wall time, in µs since 1970.
+    pub wall_time: WallTimeUs,
+}
 
 /// The entry that is being applied, and the number of its next change.
 #[derive(Clone, Copy, Debug)]

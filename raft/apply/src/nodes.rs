@@ -55,7 +55,7 @@ pub(super) fn register(
 }
 
 /// Assigns an unused id to the node with this nonce.
-pub(crate) fn assign(batch: &mut Batch, id: NodeId, nonce: &[u8]) {
+pub fn assign(batch: &mut Batch, id: NodeId, nonce: &[u8]) {
     batch.put(catalog::node(id), nonce.to_vec());
     batch.put(catalog::node_nonce(nonce), id.to_be_bytes().to_vec());
 }

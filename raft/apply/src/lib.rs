@@ -1,7 +1,7 @@
 //! Applies log entries to the state.
 //!
 //! Apply is a pure, synchronous function of the state and the entry, so all nodes get the same
-//! result. It uses no clock and no random numbers.
+//! result. It uses no clock and no random numbers. This crate knows neither openraft nor SQL.
 //!
 //! An entry holds a list of envelopes, which are applied one after the other. For each envelope,
 //! apply looks up its idempotency key, checks its expectations against the current state, and runs
@@ -32,6 +32,7 @@ mod form;
 mod groups;
 pub mod idempotency;
 mod jobs;
+pub mod limits;
 mod nodes;
 mod purge;
 mod sequences;
@@ -52,14 +53,24 @@ use types::ids::{LogIndex, NodeId, Version};
 use types::outcome::{Applied, CommandResult, Outcome, Rejection};
 
 use self::context::EntryContext;
-pub(crate) use self::describe::describe;
+pub use self::context::Stamps;
+pub use self::describe::describe;
 pub use self::form::check_form;
-pub(crate) use self::nodes::assign as assign_node_id;
-pub(crate) use self::staged::begin_term;
-use crate::type_config::UndecodableProposal;
+pub use self::nodes::assign as assign_node_id;
+pub use self::staged::begin_term;
 
 /// The beginning of the cause of [`ApplyFailure::Poisoned`] after a panic.
 pub const PANICKED: &str = "apply panicked";
+
+/// The bytes of a proposal cannot be decoded by this version.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("proposal of {bytes} bytes cannot be decoded: {source}")]
+pub struct UndecodableProposal {
+    /// Size of the proposal.
+    pub bytes: usize,
+    /// The decoding error.
+    pub source: prost::DecodeError,
+}
 
 /// The error that stops this node from applying entries. The node has to exit; it never skips an
 /// entry.

@@ -31,7 +31,7 @@ use crate::options::Options;
 use crate::removal;
 use crate::replica::Replica;
 use crate::rpc::messages::StatusRequest;
-use crate::state_machine::{ApplyCounters, RequestId};
+use crate::state_machine::RequestId;
 use crate::status::{self, Status};
 use crate::tls::Certificates;
 use crate::transfer::TransferDelay;
@@ -449,12 +449,6 @@ impl Raft {
         self.replica.members.voter_sets()
     }
 
-    /// Returns true if this member has answered the leader recently. Only the leader knows; false
-    /// on other nodes.
-    pub fn member_answers(&self, node_id: NodeId) -> bool {
-        self.replica.members.is_reachable(node_id)
-    }
-
     /// Announces this node's addresses and build to the cluster, and then asks regularly whether
     /// the node is still a member. Returns when it was removed. `seeds` are additional RPC
     /// addresses to try, since all members may have moved.
@@ -547,11 +541,6 @@ impl Raft {
     /// This node's log, for its counters.
     pub fn log(&self) -> &LogHandle {
         &self.replica.log
-    }
-
-    /// Counters of applied entries and snapshots.
-    pub fn apply_counters(&self) -> ApplyCounters {
-        self.replica.machine.counters()
     }
 
     /// The replica behind this handle, for the RPC service and for tests.

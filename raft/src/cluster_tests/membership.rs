@@ -123,7 +123,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
             }
             let status = first.raft.status().await;
             assert_eq!(status.members.len(), 3);
-            if !first.raft.member_answers(3) {
+            if !first.raft.replica().members.is_reachable(3) {
                 break first.raft.remove(2).await;
             }
             metrics.changed().await.unwrap();

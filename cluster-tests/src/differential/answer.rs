@@ -120,12 +120,6 @@ impl Kind {
             _ => Kind::Other,
         }
     }
-
-    /// Returns true for types whose values are numbers.
-    pub fn is_number(self) -> bool {
-        use Kind::{BigInt, Decimal, Double, Int, Real, SmallInt};
-        matches!(self, SmallInt | Int | BigInt | Decimal | Real | Double)
-    }
 }
 
 /// A value in a common format.

@@ -111,18 +111,17 @@ fn writes_of_rows_and_messages_commit_beside_changes_of_other_definitions() {
             "root",
             "PUBLISH INTO e (payload) SELECT id::text FROM other",
         ),
-        (
-            "root",
-            "ACK e GROUP 'g' LEASE 'a'; NACK e GROUP 'g' LEASE 'b'",
-        ),
-        (
-            "root",
-            "EXTEND e GROUP 'g' LEASE 'a'; FENCE e GROUP 'g' LEASE 'a'",
-        ),
         ("bob", "INSERT INTO t VALUES (2, 2)"),
     ] {
         assert!(commits_after(who, transaction, between), "{transaction}");
     }
+    // Apply would refuse this lease, so it gets only the expectations.
+    let database = database();
+    let by_lease = "ACK e GROUP 'g' LEASE 'a'; NACK e GROUP 'g' LEASE 'b';
+        EXTEND e GROUP 'g' LEASE 'a'; FENCE e GROUP 'g' LEASE 'a'";
+    let (expectations, _) = database.plan_transaction("root", by_lease);
+    database.ok("root", between);
+    assert_eq!(database.apply(&expectations, &[]), Ok(()));
 }
 
 #[test]

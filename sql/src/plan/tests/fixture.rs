@@ -1,8 +1,6 @@
-//! A database for tests. It plans statements and applies the plans in the same way as the state
-//! machine: it checks all expectations first, then executes the commands in order and stores a
-//! version before each value.
+//! A database for tests. It plans statements, and gives each plan to apply as a log entry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -16,14 +14,15 @@ use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
 use sql_catalog::uploads::Uploads;
 use sql_query::{ClusterRow, GroupRow, QueryEngine, SystemFacts, TopicOffsetRow};
 use sql_syntax::statement::{Isolation, Statement};
-use storage::keys::meta;
+use storage::keys::{Kind, meta};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Pair, Read, Snapshot};
 use types::command::{
-    Audit, Command, CommandKind, Expectation, ExpectationKind, JobStep, RowEvent, Write,
+    APPLY_VERSION, Audit, Command, CommandKind, Entry, Envelope, Expectation, RowEvent,
 };
-use types::ids::{JobId, LogIndex, Version, WallTimeUs};
+use types::ids::{JobId, Version, WallTimeUs};
 use types::job::Job;
+use types::outcome::{Outcome, Rejection};
 use types::schema::{AuditRecord, Namespace, Role, RowOp, ScramVerifier};
 use types::state_time::StateTime;
 use types::value::Value;
@@ -104,7 +103,7 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     runtime.expect("a runtime").block_on(future)
 }
 
-/// A change of a row for which apply would append messages to topics.
+/// A change of a row for which apply has appended messages to topics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordedEvent {
     pub event: RowEvent,
@@ -533,67 +532,65 @@ impl Database {
         found.map(|found| Job::clone(&found.record))
     }
 
-    /// Applies an envelope. Returns the key of the first expectation that does not hold.
+    /// Applies an envelope. Returns the key of the first expectation that does not hold, and panics
+    /// if a command is refused.
     pub fn apply(&self, expectations: &[Expectation], commands: &[Command]) -> Result<(), Stale> {
-        let state = self.storage.snapshot();
-        if let Some(missed) = expectations.iter().find(|e| !holds(&*state, e)) {
-            return Err(missed.key.to_vec());
+        match self.try_apply(expectations, commands) {
+            Ok(()) => Ok(()),
+            Err(Rejection::Stale { key }) => Err(key.to_vec()),
+            Err(other) => panic!("{other:?}"),
         }
+    }
+
+    /// Same as [`Database::apply`], for commands that apply may refuse.
+    pub fn try_apply(
+        &self,
+        expectations: &[Expectation],
+        commands: &[Command],
+    ) -> Result<(), Rejection> {
+        let envelope = Envelope {
+            expectations: expectations.to_vec(),
+            commands: commands.to_vec(),
+            ..Envelope::default()
+        };
+        raft_apply::check_form(&envelope).expect("the leader would propose it");
+        let entry = Entry {
+            apply_version: APPLY_VERSION,
+            lease_time: 0,
+            wall_time: self.now.load(Ordering::Relaxed),
+            envelopes: vec![envelope],
+        };
         let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut batch = Batch::new(state);
-        let mut ordinal = 0;
-        for command in commands {
-            match command.kind.as_ref().expect("a known command") {
-                CommandKind::Write(write) => self.write(&mut batch, index, &mut ordinal, write),
-                CommandKind::Audit(Audit { record, .. }) => {
-                    let record = serde_json::from_slice(record).expect("JSON");
-                    self.audited.lock().expect("lock").push(record);
-                }
-                CommandKind::JobStep(step) => step_job(&mut batch, index, &mut ordinal, step)?,
-                CommandKind::AdvanceSequence(advance) => {
-                    let stored = batch.get(&advance.key).expect("memory");
-                    let position = advance.position.to_be_bytes();
-                    if stored.is_none_or(|stored| stored[Version::LEN..] < position[..]) {
-                        let version = Version { index, ordinal };
-                        let value = [version.to_bytes().as_slice(), &position].concat();
-                        batch.put(advance.key.to_vec(), value);
-                    }
-                    ordinal += 1;
-                }
-                other => self.others.lock().expect("lock").push(other.clone()),
-            }
-        }
+        let mut batch = Batch::new(self.storage.snapshot());
+        let outcomes = raft_apply::apply_entry(&mut batch, index, &entry, &BTreeSet::new());
         self.storage
             .write(&batch.into_ops(), Durability::Flushed)
             .expect("memory");
+        if let Outcome::Rejected(rejection) = outcomes.expect("the node continues").remove(0) {
+            return Err(rejection);
+        }
+        for kind in commands.iter().filter_map(|command| command.kind.as_ref()) {
+            self.record(kind);
+        }
         Ok(())
     }
 
-    fn write(&self, batch: &mut Batch, index: LogIndex, ordinal: &mut u32, write: &Write) {
-        for range in &write.delete_ranges {
-            batch.delete_range(KeyRange::new(range.start.to_vec(), range.end.to_vec()));
-        }
-        for change in &write.changes {
-            match &change.after {
-                None => batch.delete(change.key.to_vec()),
-                Some(after) => {
-                    let version = Version {
-                        index,
-                        ordinal: *ordinal,
-                    };
-                    let value = [version.to_bytes().as_slice(), after].concat();
-                    batch.put(change.key.to_vec(), value);
-                }
-            }
-            *ordinal += 1;
-            if let Some(event) = &change.event {
-                let after = change.after.as_ref().map(|after| after.to_vec());
-                let recorded = RecordedEvent {
+    /// Keeps an applied command for the tests that look at it.
+    fn record(&self, kind: &CommandKind) {
+        match kind {
+            CommandKind::Write(_) => {
+                let events = kind.events().map(|(event, after)| RecordedEvent {
                     event: event.clone(),
-                    after,
-                };
-                self.events.lock().expect("lock").push(recorded);
+                    after: after.map(<[u8]>::to_vec),
+                });
+                self.events.lock().expect("lock").extend(events);
             }
+            CommandKind::Audit(Audit { record, .. }) => {
+                let record = serde_json::from_slice(record).expect("JSON");
+                self.audited.lock().expect("lock").push(record);
+            }
+            CommandKind::JobStep(_) | CommandKind::AdvanceSequence(_) => {}
+            other => self.others.lock().expect("lock").push(other.clone()),
         }
     }
 
@@ -634,10 +631,14 @@ impl Database {
             .collect()
     }
 
+    /// Returns all keys and values as they are stored, except for the audit log.
     pub fn everything(&self) -> Vec<Pair> {
-        storage::keys::Kind::ALL
-            .iter()
-            .flat_map(|kind| self.under(&kind.prefix()))
+        let state = self.storage.snapshot();
+        Kind::ALL
+            .into_iter()
+            .filter(|kind| !matches!(kind, Kind::Audit | Kind::BulkAudit))
+            .flat_map(|kind| state.scan(&KeyRange::prefix(&kind.prefix()), Direction::Forward))
+            .map(|pair| pair.expect("memory"))
             .collect()
     }
 }
@@ -646,87 +647,10 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         let state = self.storage.snapshot();
-        let rows = storage::check::under(&*state, &storage::keys::Kind::Row.prefix());
+        let rows = storage::check::under(&*state, &Kind::Row.prefix());
         if !std::thread::panicking() && rows.count() <= CHECKED_ROWS_MAX {
             let violations = crate::check::state(&self.planner, &state);
             assert_eq!(violations.expect("memory"), [""; 0]);
-        }
-    }
-}
-
-/// Applies a job's step: adds the index entries of rows that have not changed, and stores the job's
-/// record. Fails with the key of an entry that belongs to another row.
-fn step_job(
-    batch: &mut Batch,
-    index: LogIndex,
-    ordinal: &mut u32,
-    step: &JobStep,
-) -> Result<(), Stale> {
-    let mut put = |batch: &mut Batch, key: Vec<u8>, value: &[u8]| {
-        let version = Version {
-            index,
-            ordinal: *ordinal,
-        };
-        *ordinal += 1;
-        batch.put(key, [version.to_bytes().as_slice(), value].concat());
-    };
-    let stored = |batch: &Batch, key: &[u8]| batch.get(key).expect("memory");
-    for entry in &step.entries {
-        let seen = Version {
-            index: entry.version_index,
-            ordinal: entry.version_ordinal,
-        };
-        let row = stored(batch, &entry.row_key);
-        if row.is_none_or(|row| !row.starts_with(&seen.to_bytes())) {
-            continue;
-        }
-        let taken = stored(batch, &entry.key);
-        if taken.is_some_and(|value| value[Version::LEN..] != entry.primary_key[..]) {
-            return Err(entry.key.to_vec());
-        }
-        put(batch, entry.key.to_vec(), &entry.primary_key);
-    }
-    put(
-        batch,
-        storage::keys::catalog::job(step.job_id),
-        &step.record,
-    );
-    Ok(())
-}
-
-fn holds(state: &dyn Read, expectation: &Expectation) -> bool {
-    let stored = state.get(&expectation.key).expect("memory");
-    match ExpectationKind::try_from(expectation.kind).expect("a kind") {
-        ExpectationKind::Version => stored.is_some_and(|stored| {
-            let (version, _) = Version::split(&stored).expect("a version");
-            version.index == expectation.version_index
-                && version.ordinal == expectation.version_ordinal
-        }),
-        ExpectationKind::Value => unreachable!("the planner expects versions"),
-        ExpectationKind::Absent => stored.is_none(),
-        ExpectationKind::Exists => stored.is_some(),
-        ExpectationKind::PrefixEmpty => state
-            .scan(&KeyRange::prefix(&expectation.key), Direction::Forward)
-            .next()
-            .is_none(),
-        kind @ (ExpectationKind::PrefixUnchanged | ExpectationKind::RangeUnchanged) => {
-            let range = match kind {
-                ExpectationKind::RangeUnchanged => {
-                    KeyRange::new(expectation.key.to_vec(), expectation.end.to_vec())
-                }
-                _ => KeyRange::prefix(&expectation.key),
-            };
-            let versions: Vec<Version> = state
-                .scan(&range, Direction::Forward)
-                .map(|pair| {
-                    let (_, value) = pair.expect("memory");
-                    Version::split(&value).expect("a version").0
-                })
-                .collect();
-            versions.len() as u64 == expectation.count
-                && versions
-                    .iter()
-                    .all(|v| v.index <= expectation.version_index)
         }
     }
 }

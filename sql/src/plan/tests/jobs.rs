@@ -130,7 +130,9 @@ fn an_index_contains_all_writes_during_its_build() {
                 }
                 // A step that is rejected because of a concurrent write is planned again.
                 let plan = planned.plan;
-                let _stale = database.apply(&plan.expectations, &plan.commands).is_err();
+                let _rejected = database
+                    .try_apply(&plan.expectations, &plan.commands)
+                    .is_err();
             }
         }
         for job in jobs {

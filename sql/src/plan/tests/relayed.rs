@@ -123,8 +123,6 @@ fn an_insert_is_one_command_that_never_enters_the_log() {
         let kind = plan.commands[0].kind.as_ref().unwrap();
         assert_eq!(kind.apply_version(), u32::MAX);
     }
-    // The fixture does not count bytes, so the checker would find the counts missing.
-    database.ok("root", "ALTER SYSTEM RESET user_max_bytes");
 }
 
 #[test]

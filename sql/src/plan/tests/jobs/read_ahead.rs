@@ -79,7 +79,7 @@ impl<'a> Leader<'a> {
     /// Runs a step while others write. Returns whether it was applied, or `None` after the last.
     fn step(&mut self) -> Option<bool> {
         let plan = self.plan(0, false)?.plan;
-        let applied = self.database.apply(&plan.expectations, &plan.commands);
+        let applied = self.database.try_apply(&plan.expectations, &plan.commands);
         Some(applied.is_ok())
     }
 

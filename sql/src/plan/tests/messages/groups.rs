@@ -1,5 +1,6 @@
 //! Tests statements about consumer groups.
 
+use sql_catalog::session::Param;
 use storage::keys::{Kind, topics as keys};
 use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
@@ -118,17 +119,20 @@ fn the_role_user_has_a_limit_on_the_signals_and_cancels_of_a_transaction() {
 #[test]
 fn acknowledgements_have_parameters() {
     let database = with_groups(&[]);
-    let run = |statement: &str, params: &[Value]| {
-        let done = database.run_with("root", statement, params);
-        done.map_err(|error| error.code)
+    let plan = |statement: &str, params: &[Value]| {
+        let statement = sql_syntax::parse(statement).unwrap().remove(0);
+        let state = database.storage.snapshot();
+        let planned = database.plan_on(state, "root", &statement, &Param::all(params), false);
+        planned
+            .map(|plan| plan.commands)
+            .map_err(|error| error.code)
     };
     let upto = "ACK e GROUP $1 UPTO OFFSET $2";
-    let params = [text("g"), Value::BigInt(7)];
-    run(upto, &params).expect(upto);
+    let mut commands = plan(upto, &[text("g"), Value::BigInt(7)]).expect(upto);
     let lease = "ACK e GROUP 'g' LEASE $1 OFFSETS ($2, 4)";
-    run(lease, &[text("l"), text("3")]).expect(lease);
-    let acks = database.others().into_iter().map(|command| match command {
-        CommandKind::Ack(ack) => (ack.group, ack.upto_offset, ack.lease_id, ack.offsets),
+    commands.extend(plan(lease, &[text("l"), text("3")]).expect(lease));
+    let acks = commands.into_iter().map(|command| match command.kind {
+        Some(CommandKind::Ack(ack)) => (ack.group, ack.upto_offset, ack.lease_id, ack.offsets),
         other => panic!("{other:?}"),
     });
     let (g, l) = ("g".to_owned(), "l".to_owned());
@@ -145,7 +149,7 @@ fn acknowledgements_have_parameters() {
         &[text("g")],
         &[text("g"), Value::BigInt(7), Value::BigInt(8)],
     ] {
-        let refused = run(upto, params).expect_err(upto);
+        let refused = plan(upto, params).expect_err(upto);
         assert_eq!(refused, ErrorCode::InvalidParameter, "{params:?}");
     }
 }

@@ -1,7 +1,8 @@
 //! Tests temporary tables and CREATE TABLE … AS.
 
-use storage::Engine;
+use storage::{Engine, Pair};
 use types::ErrorCode::{InvalidInput, InvalidSql, PermissionDenied, TableNotFound, ValueTooLarge};
+use types::ids::Version;
 
 use crate::limits::{INDEXES_MAX, TEMPORARY_TABLES_MAX};
 use crate::plan::tests::fixture::{Database, NOW, assert_error};
@@ -16,6 +17,13 @@ fn database() -> Database {
     ]);
     database.audited();
     database
+}
+
+/// Returns all records without their versions.
+fn records(database: &Database) -> Vec<Pair> {
+    let all = database.everything().into_iter();
+    all.map(|(key, value)| (key, value[Version::LEN..].to_vec()))
+        .collect()
 }
 
 #[test]
@@ -140,17 +148,17 @@ fn two_sessions_never_get_the_same_id() {
     let applied = plans.map(|plan| database.apply(&plan.expectations, &plan.commands).is_ok());
     assert_eq!(applied, [true, false]);
     // The id is free again when an administrator has dropped the namespace.
-    let before = database.everything();
+    let before = records(&database);
     let name = database.begin_session("cid");
     database.ok("cid", "CREATE TEMP TABLE u (id INT)");
     database.ok("root", &format!("DROP NAMESPACE {name} CASCADE"));
-    assert!(database.everything() == before);
+    assert!(records(&database) == before);
 }
 
 #[test]
 fn a_session_leaves_nothing_behind() {
     let database = database();
-    let before = database.everything();
+    let before = records(&database);
     database.begin_session("ann");
     for text in [
         "CREATE TEMP TABLE p (id SERIAL PRIMARY KEY, a TEXT UNIQUE)",
@@ -167,13 +175,13 @@ fn a_session_leaves_nothing_behind() {
     assert_eq!(database.texts("ann", "SELECT * FROM v"), ["x|2"]);
     assert_eq!(database.texts("ann", "SELECT * FROM w"), ["shared"]);
     database.end_session("ann");
-    assert!(database.everything() == before);
+    assert!(records(&database) == before);
 }
 
 #[test]
 fn the_largest_session_can_be_dropped_in_one_log_entry() {
     let database = database();
-    let before = database.everything();
+    let before = records(&database);
     database.begin_session("ann");
     let long = "n".repeat(200);
     let columns = (0..INDEXES_MAX).map(|n| format!("{long}{n} INT UNIQUE"));
@@ -183,7 +191,7 @@ fn the_largest_session_can_be_dropped_in_one_log_entry() {
         database.ok("ann", &create);
     }
     database.end_session("ann");
-    assert!(database.everything() == before);
+    assert!(records(&database) == before);
 }
 
 #[test]

@@ -10,6 +10,7 @@ fn shared() -> Database {
         "CREATE TABLE demo.t (id INT PRIMARY KEY, email TEXT UNIQUE, n INT)",
     );
     database.ok("root", "CREATE TOPIC demo.e");
+    database.ok("root", "PUBLISH INTO e (payload) VALUES ('0'), ('1')");
     database.ok("root", "INSERT INTO demo.t VALUES (1, 'a', 0), (2, 'b', 0)");
     database
 }

@@ -293,13 +293,17 @@ fn a_failed_transaction_changes_nothing() {
 #[test]
 fn acks_are_strict_in_a_transaction() {
     let database = shared();
-    database.ok(
+    let (_, mut commands) = database.plan_transaction(
         "root",
-        "BEGIN; INSERT INTO t VALUES (3, 'c'); ACK e GROUP 'g' LEASE 'l' OFFSETS (4, 5); \
-         NACK e GROUP 'g' LEASE 'l' OFFSETS (6) DELAY 10; COMMIT; \
-         ACK e GROUP 'g' UPTO OFFSET 3",
+        "INSERT INTO t VALUES (3, 'c'); ACK e GROUP 'g' LEASE 'l' OFFSETS (4, 5); \
+         NACK e GROUP 'g' LEASE 'l' OFFSETS (6) DELAY 10",
     );
-    let others = database.others();
+    let alone = database.plan("root", "ACK e GROUP 'g' UPTO OFFSET 3");
+    commands.extend(alone.unwrap().commands);
+    let kinds = commands.into_iter().filter_map(|command| command.kind);
+    let others: Vec<_> = kinds
+        .filter(|kind| !matches!(kind, CommandKind::Write(_)))
+        .collect();
     let [
         CommandKind::Ack(by_lease),
         CommandKind::Nack(nack),

@@ -11,6 +11,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("types", "types-server"),
     ("storage", "types"),
     ("topics", "types storage"),
+    ("raft/apply", "types storage topics"),
     ("sql/syntax", "heap types"),
     ("sql/catalog", "heap types storage sql-syntax"),
     (
@@ -23,9 +24,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "sql",
-        "heap types storage sql-syntax sql-catalog sql-functions sql-query",
+        "heap types storage sql-syntax sql-catalog sql-functions sql-query raft-apply",
     ),
-    ("raft", "types storage topics"),
+    ("raft", "types storage topics raft-apply"),
     ("api", "released"),
     ("node/wire", "types api"),
     ("client", "released api"),
@@ -74,7 +75,7 @@ const CONFINED: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that must be synchronous and deterministic.
-const PURE: &[&str] = &["types/server", "storage", "topics"];
+const PURE: &[&str] = &["types/server", "storage", "topics", "raft/apply"];
 /// Libraries that these crates must not use.
 const IMPURE: &[&str] = &["tokio", "futures", "async-trait", "tonic", "hyper", "rand"];
 

@@ -14,17 +14,6 @@ const PAGE_MAX_BYTES: usize = 20_000;
 const UNFINISHED: &[&str] = &["todo!", "unimplemented!", "dbg!", "FIXME", "XXX", "HACK"];
 /// Paths that exist only on somebody's machine, so the repository must not contain them.
 const MACHINE_PATHS: &[&str] = &["/root/", "/Users/"];
-/// Names that apply must not use. The other deterministic crates have a `clippy.toml` for this.
-const NOT_IN_APPLY: &[&str] = &[
-    "SystemTime",
-    "Instant",
-    "Utc::now",
-    "rand::",
-    "HashMap",
-    "HashSet",
-    "async fn",
-    ".await",
-];
 /// The only module that reads stored rows for the SQL layer.
 const ROW_READER: &str = "sql/query/src/tables/row_reader.rs";
 /// Names that lead to the values of stored rows past a caller's `RowAccess`, each with the starts
@@ -60,7 +49,6 @@ pub fn check(file: &File) -> Vec<Finding> {
         doc_tests(file, &mut findings);
         sleeps(file, &mut findings);
         discarded_results(file, &mut findings);
-        apply(file, &mut findings);
         row_doors(file, &mut findings);
     }
     findings
@@ -220,22 +208,6 @@ fn discarded_results(file: &File, findings: &mut Vec<Finding>) {
             findings.push(file.finding(number, "discarded result; a comment must say why"));
         }
         above = line;
-    }
-}
-
-/// Finds clocks, random numbers, hash maps and waiting in the code that applies log entries, which
-/// must have the same result on every node. In crates that are completely deterministic, clippy
-/// checks this.
-fn apply(file: &File, findings: &mut Vec<Finding>) {
-    if !file.path.starts_with("raft/src/apply") {
-        return;
-    }
-    for (number, line) in file.lines() {
-        let code = line.split("//").next().unwrap_or_default();
-        for word in NOT_IN_APPLY.iter().filter(|word| code.contains(*word)) {
-            let message = format!("`{word}` in apply, which must be deterministic");
-            findings.push(file.finding(number, message));
-        }
     }
 }
 
@@ -416,16 +388,5 @@ mod tests {
         assert_findings(&check_text("sql/query/src/a.rs", text), &says);
         assert_findings(&check_text("sql/src/a.rs", text), &says[..1]);
         assert_findings(&check_text(ROW_READER, text), &[]);
-    }
-
-    #[test]
-    fn a_clock_in_apply() {
-        let text = "let now = Instant::now();\n// not SystemTime\nuse std::collections::HashMap;\n";
-        let findings = check_text("raft/src/apply/rows.rs", text);
-        assert_findings(
-            &findings,
-            &["rows.rs:1: `Instant` in apply", "rows.rs:3: `HashMap`"],
-        );
-        assert_findings(&check_text("raft/src/batcher.rs", text), &[]);
     }
 }

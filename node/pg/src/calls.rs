@@ -83,7 +83,8 @@ impl Client {
         edge.is_some_and(|edge| edge.dispatcher.sql().carries_types())
     }
 
-    /// Admits a call of this client, see [`service::requests::admission::Admission::admit_in_session`].
+    /// Admits a call of this client, see
+    /// [`service::requests::admission::Admission::admit_in_session`].
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
         let user = Some(self.caller.user.as_str());
         self.admission

@@ -40,7 +40,8 @@ pub struct PartRecord {
     /// earlier releases.
     #[serde(default)]
     pub stored_bytes: u64,
-    /// The [`part_id`](service::state::backup::part_id) of a part of files. Those releases lack it too.
+    /// The [`part_id`](service::state::backup::part_id) of a part of files. Those releases lack it
+    /// too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunks: Option<String>,
 }

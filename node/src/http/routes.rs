@@ -1,5 +1,5 @@
-//! The HTTP routes. Most are derived from the operations in [`service::requests::operations`]; the others are
-//! about the node itself.
+//! The HTTP routes. Most are derived from the operations in [`service::requests::operations`]; the
+//! others are about the node itself.
 
 use std::net::SocketAddr;
 

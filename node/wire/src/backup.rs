@@ -66,8 +66,8 @@ pub struct BackupPart {
     pub pairs: u64,
 }
 
-/// The kind of a part. `node/service/src/backup.rs` sends each kind, and `duet restore` must know
-/// how to write it.
+/// The kind of a part. `node/service/src/state/backup/mod.rs` sends each kind, and `duet restore`
+/// must know how to write it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PartContent {

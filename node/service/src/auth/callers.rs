@@ -14,8 +14,8 @@ use crate::state::consensus::View;
 
 impl AuthService {
     /// Returns the user that a token belongs to, or none if finding that out may take long. Does
-    /// not check that the user still exists: [`crate::auth::access::Accounts`] does that when it looks up
-    /// the account.
+    /// not check that the user still exists: [`crate::auth::access::Accounts`] does that when it
+    /// looks up the account.
     pub fn known_caller(
         &self,
         token: &str,

@@ -205,8 +205,8 @@ impl Upload {
         self.files.keys().map(String::as_str)
     }
 
-    /// Returns the value of [`crate::requests::call::Call::files`] for the statement that refers to the
-    /// files. A log entry may mention them from now on, so only [`Submitted::discard`] removes
+    /// Returns the value of [`crate::requests::call::Call::files`] for the statement that refers to
+    /// the files. A log entry may mention them from now on, so only [`Submitted::discard`] removes
     /// them.
     pub fn submit(mut self) -> (Bytes, Submitted) {
         let file = |(part, (id, record)): (String, (FileId, FileRecord))| UploadedFile {

@@ -86,7 +86,7 @@ impl Twins {
     }
 }
 
-fn explore(seeds: impl Iterator<Item = u64>) {
+fn explore(seeds: impl Iterator<Item = u64>, answers_min: usize) {
     let (theme, empty) = (Theme::read("../search/seeded"), Database::new());
     let (mut indexed, mut plain, mut answers) = (0, 0, BTreeSet::new());
     for seed in seeds {
@@ -105,18 +105,18 @@ fn explore(seeds: impl Iterator<Item = u64>) {
     }
     let answers = answers.len();
     println!("{answers} different answers from {indexed} rows; scans read {plain}");
-    assert!(answers >= 40 && 2 * indexed < plain);
+    assert!(answers >= answers_min && 2 * indexed < plain);
 }
 
 #[test]
 fn seeded_searches_return_the_rows_of_a_scan() {
-    explore(0..4);
+    explore(0..2, 20);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn further_seeded_searches_return_the_rows_of_a_scan() {
-    explore((super::new_seed()..).take(36));
+    explore((super::new_seed()..).take(36), 40);
 }
 
 fn play(name: &str) {

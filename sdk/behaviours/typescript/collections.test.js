@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
 
 import { createCollection, createLiveQueryCollection, createTransaction, eq } from "@tanstack/db";
@@ -138,7 +138,8 @@ describe("collections", { concurrency: true }, () => {
 
   test("a_new_row_never_appears_twice", async (t) => {
     const tables = `CREATE TABLE a (id INT PRIMARY KEY, n INT); INSERT INTO a VALUES (1, 0);
-      CREATE TABLE b (id TEXT PRIMARY KEY DEFAULT ULID(), body TEXT)`;
+      CREATE TABLE b (id UUID PRIMARY KEY DEFAULT gen_random_uuid(), body TEXT)`;
+    const [chosenId, capitals] = [randomUUID(), `A${randomUUID().slice(1)}`];
     let [isStored, answers, isSent, held] = [];
     const { root, collect } = await setUp(t, tables, ({ body, response }) => {
       if (body.includes('"chosen"')) return (isSent.open(), held);
@@ -156,12 +157,14 @@ describe("collections", { concurrency: true }, () => {
       await (isStored.open(), answers);
       await b.utils.awaitLogIndex(logIndex);
     }
-    for (const mutationFn of [commitMutations, ownSql]) {
+    for (const [mutationFn, id] of [[commitMutations], [commitMutations, capitals], [ownSql]]) {
       [isStored, answers] = [gate(), gate()];
+      states.splice(0, states.length - 1);
       const [slow, unsent] = [gate(), mutationFn === commitMutations ? ["unsent"] : []];
       const first = createTransaction({ mutationFn: () => slow });
       first.mutate(() => a.update(1, (row) => void (row.n = -1)));
-      const writes = [createTransaction({ mutationFn }).mutate(() => b.insert({ body: "sent" }))];
+      const insert = () => b.insert({ id, body: "sent" });
+      const writes = [createTransaction({ mutationFn }).mutate(insert)];
       writes.push(...unsent.map((body) => b.insert({ body })));
       await isStored;
       const both = await root.batch([
@@ -179,25 +182,26 @@ describe("collections", { concurrency: true }, () => {
       await b.utils.awaitLogIndex((await root.sql("DELETE FROM b")).logIndex);
     }
 
-    // A row with a chosen key has no copy, so it stays when another row arrives early.
+    // The database can rewrite a chosen key, so its row is withdrawn too, until its write ends.
     const [slow, arrives] = [gate(), gate()];
     const first = createTransaction({ mutationFn: () => slow });
     first.mutate(() => a.update(1, (row) => void (row.n = -1)));
     [isSent, held] = [gate(), arrives];
-    const chosen = b.insert({ id: "x", body: "chosen" });
+    const chosen = b.insert({ id: chosenId, body: "chosen" });
     await isSent;
     const both = [["UPDATE a SET n = n + 1"], ["INSERT INTO b (body) VALUES ('both')"]];
     await a.utils.awaitLogIndex((await root.batch(both))[0].logIndex);
     slow.open();
     await settled(first);
-    assert.equal(bodies(b.toArray), "both,chosen");
+    assert.equal(bodies(b.toArray), "both");
     arrives.open();
     await settled(chosen);
+    assert.equal(bodies(b.toArray), "both,chosen");
 
     // The row of a program's own SQL stays while a later write delays the stored one.
     const late = gate();
     const later = createTransaction({ mutationFn: () => late });
-    later.mutate(() => b.delete("x"));
+    later.mutate(() => b.delete(chosenId));
     await settled(
       createTransaction({ mutationFn: ownSql }).mutate(() => b.insert({ body: "sent" })),
     );

@@ -80,19 +80,19 @@ export class View {
     notify(() => void commit());
   }
 
-  /** Returns the inserts in flight whose keys the database generates. */
-  #provisional(): PendingMutation<Row>[] {
+  /** Returns the mutations in flight whose keys no stored row has. */
+  #unstored(): PendingMutation<Row>[] {
     const { collection } = this.sync;
     return [...(collection._state?.transactions?.values() ?? [])]
       .flatMap(({ state, mutations }) =>
         state === "persisting" ? (mutations as PendingMutation<Row>[]) : [],
       )
-      .filter((it) => it.collection === collection && isProvisional(it.key as Key));
+      .filter((it) => it.collection === collection && !this.rows.has(it.key as Key));
   }
 
   /** Withdraws the optimistic rows that would stand beside their stored ones after a replacement. */
   #hideCopies(): void {
-    for (const it of this.#provisional()) {
+    for (const it of this.#unstored()) {
       if ((storedFrom.get(it.modified) ?? Infinity) <= this.#lastAdded) it.optimistic = false;
     }
   }
@@ -133,7 +133,8 @@ export class View {
 
   /** Does the same for all rows in flight with provisional keys. */
   replaceProvisional(): void {
-    if (this.hasLoaded) this.replace(this.#provisional().map((it) => it.key as Key));
+    const keys = this.#unstored().map((it) => it.key as Key);
+    if (this.hasLoaded) this.replace(keys.filter(isProvisional));
   }
 
   /** Gives the collection the status `error`. */

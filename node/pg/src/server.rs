@@ -184,7 +184,10 @@ impl Server {
             );
             let done = done.await;
             let session = socket.session_extensions().get::<Session>();
+            // A COPY FROM still runs while it waits for data.
+            let awaits_data = matches!(socket.state(), PgWireConnectionState::CopyInProgress(_));
             if let Some(session) = &session
+                && !(awaits_data && done.is_ok())
                 && (is_last || socket.read_buffer().is_empty())
             {
                 session.cancel.forget();

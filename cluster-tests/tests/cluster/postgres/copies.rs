@@ -6,12 +6,36 @@ use std::pin::pin;
 use bytes::Bytes;
 use cluster_tests::{Cluster, size};
 use futures::{SinkExt, TryStreamExt};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
 use tokio_postgres::binary_copy::{BinaryCopyInWriter, BinaryCopyOutStream};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, NoTls};
 
 use crate::postgres::clients::root;
+
+#[tokio::test]
+async fn a_cancelled_copy_inserts_nothing() {
+    let cluster = Cluster::start(1).await;
+    let client = root(&cluster, 0).await;
+    client
+        .batch_execute("CREATE TABLE t (id INT)")
+        .await
+        .unwrap();
+    let mut sink = pin!(client.copy_in("COPY t FROM STDIN").await.unwrap());
+    sink.send(Bytes::from("1\n")).await.unwrap();
+    let mut other = TcpStream::connect(cluster.nodes()[0].pg).await.unwrap();
+    let token = client.cancel_token();
+    token.cancel_query_raw(&mut other, NoTls).await.unwrap();
+    // The node closes this connection once it has passed the request on.
+    other.read_to_end(&mut Vec::new()).await.unwrap();
+    let error = sink.finish().await.unwrap_err();
+    assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
+    let copied = copy_in(&client, "COPY t FROM STDIN", "2\n").await;
+    assert_eq!(copied.unwrap(), 1);
+    assert_eq!(copy_out(&client, "COPY t TO STDOUT").await, "2\n");
+}
 
 #[tokio::test]
 async fn copy_writes_and_reads_many_rows() {

@@ -237,6 +237,7 @@ impl CopyHandler for Receiver {
         let Some(mut input) = input else {
             return Ok(());
         };
+        session.cancel.check()?;
         input.finish(&session).await?;
         // Commit before the tag is sent, because some clients ignore errors after it.
         session.end_implicit().await?;

@@ -15,6 +15,7 @@ use service::requests::handler::Handler;
 use service::requests::operation::Operation;
 use service::sql::{BoundStatement, Sql};
 use types::ids::LogIndex;
+use types::value::Value;
 use types::{Error, ErrorCode, Result, limits};
 use wire::sql::SqlRequest;
 
@@ -123,11 +124,15 @@ pub fn call(operation: &'static Operation, body: &impl Serialize) -> Result<Call
         Error::new(ErrorCode::InternalError, message)
     })?;
     if body.len() > limits::SQL_BODY_MAX_BYTES {
-        let most = limits::SQL_BODY_MAX_BYTES;
-        let message = format!("the statement with its parameters has more than {most} bytes");
-        return Err(Error::new(ErrorCode::BodyTooLarge, message));
+        return Err(too_large());
     }
     Ok(Call::new(operation, body.into()))
+}
+
+fn too_large() -> Error {
+    let most = limits::SQL_BODY_MAX_BYTES;
+    let message = format!("the statement with its parameters has more than {most} bytes");
+    Error::new(ErrorCode::BodyTooLarge, message)
 }
 
 /// Returns a call without a caller that runs a statement.
@@ -138,6 +143,14 @@ pub fn sql_call(statement: BoundStatement) -> Result<Call> {
     // The statement may be forwarded to another node as JSON, which must not exceed the limit. JSON
     // needs at most six bytes for a character, so only large statements have to be checked.
     if statement.size() > limits::SQL_BODY_MAX_BYTES / 8 {
+        // Binary numbers can grow a hundredfold, so do not copy texts that cannot fit.
+        let texts = statement.params.iter().map(|param| match &param.value {
+            text @ (Value::Text(_) | Value::Numeric(_)) => text.text_bytes(),
+            _ => 0,
+        });
+        if texts.sum::<usize>() > limits::SQL_BODY_MAX_BYTES {
+            return Err(too_large());
+        }
         return call(Sql::OPERATION, &statement.request());
     }
     Ok(Call {

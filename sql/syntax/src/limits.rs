@@ -7,6 +7,9 @@ use types::limits::MIB;
 /// operators create trees as deep as nesting does, but lists of AND, OR and WHEN do not. Beyond:
 /// 400 `INVALID_SQL`.
 pub const SQL_CHAIN_MAX: usize = 1_000;
+/// Maximum number of names, values, keywords and operators in a text whose lists of AND, OR or WHEN
+/// exceed [`SQL_CHAIN_MAX`]. Each takes about 2 KB while it is planned. Beyond: 400 `INVALID_SQL`.
+pub const SQL_LONG_TOKENS_MAX: usize = 200_000;
 /// Maximum number of SELECTs in one statement, including subqueries. Each takes the planner about
 /// 50 KB of memory. Beyond: 400 `INVALID_SQL`.
 pub const SQL_QUERIES_MAX: usize = 2_000;

@@ -23,7 +23,7 @@ use types::limits::{
 use types::{Error, Result};
 
 use super::tokens::invalid;
-use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
+use crate::limits::{SQL_CHAIN_MAX, SQL_LONG_TOKENS_MAX, SQL_QUERIES_MAX};
 use crate::statement::param_number;
 
 thread_local! {
@@ -82,12 +82,25 @@ pub(super) fn checked(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> 
         return Ok(tokens);
     }
     WAS_LONG.set(true);
+    let mut counted = tokens.iter().filter(|of| !is_punctuation(&of.token));
+    if let Some(excess) = counted.nth(SQL_LONG_TOKENS_MAX) {
+        let message = format!(
+            "statement is too complex: it has more than {SQL_LONG_TOKENS_MAX} names, values and \
+             operators; split it into smaller ones"
+        );
+        return Err(invalid(&message, excess.span.start));
+    }
     // A stored text has its parentheses already, and must give the same tree again.
     if check(&tokens, can_deepen).is_ok() {
         return Ok(tokens);
     }
     let tokens = lists::grouped(tokens);
     check(&tokens, can_deepen).map(|()| tokens)
+}
+
+fn is_punctuation(token: &Token) -> bool {
+    use Token::{Comma, LParen, Period, RParen, Whitespace};
+    matches!(token, Whitespace(_) | LParen | RParen | Comma | Period)
 }
 
 /// Returns false for words that are never an operator, or a part of one without another keyword.

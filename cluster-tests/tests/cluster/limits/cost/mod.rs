@@ -26,6 +26,7 @@ const SQL_BYTES: usize = MIB - KIB;
 const PARAM_BYTES: usize = MIB - 64 * KIB;
 const URL_BYTES: usize = 60 * KIB;
 const PARAMS: usize = 65_535;
+const LONG_TOKENS: usize = 200_000 - 10;
 const STATEMENTS: usize = 1_000;
 const ELEMENTS: usize = 5_000;
 
@@ -54,7 +55,9 @@ struct Guard {
 
 impl Guard {
     async fn start() -> Guard {
-        let cluster = Cluster::start(1).await;
+        // Otherwise the allocator keeps freed memory for a while, which would count for the next
+        // request.
+        let cluster = Cluster::start_with(1, &[("MIMALLOC_PURGE_DELAY", "0")]).await;
         let root = cluster.root().await;
         root.ok(SCHEMA).await;
         let mut users = [

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{BODY_BYTES, ELEMENTS, PARAM_BYTES, PARAMS, SQL_BYTES, STATEMENTS};
+use super::{BODY_BYTES, ELEMENTS, LONG_TOKENS, PARAM_BYTES, PARAMS, SQL_BYTES, STATEMENTS};
 use crate::statements::files::{BOUNDARY, form};
 
 const UNLISTED: usize = 0;
@@ -158,11 +158,15 @@ fn pairs() -> Vec<Case> {
             )
         }),
         Case::new("branches", |times| {
-            let branches = "WHEN id = 1 THEN -1 ".repeat(SQL_BYTES / 200 * times);
+            let branches = "WHEN id = 1 THEN -1 ".repeat(LONG_TOKENS / 7 * times);
             let query = format!("SELECT CASE {branches} END FROM app.rows");
             sql(json!({"sql": query}).to_string())
         }),
         Case::new("conditions", |times| {
+            let conditions = "id=1 OR ".repeat(LONG_TOKENS / 4 * times);
+            sql(json!({"sql": format!("SELECT {conditions} true FROM app.rows")}).to_string())
+        }),
+        Case::new("conditions, and bytes", |times| {
             let conditions = "a OR ".repeat(SQL_BYTES / 5 * times);
             sql(json!({"sql": format!("SELECT {conditions} a FROM app.none")}).to_string())
         }),

@@ -129,6 +129,9 @@ impl BoundStatement {
                 "a request can have at most {REQUEST_COPIES_MAX} copies"
             ));
         }
+        // Refuse parameters that exceed the user's memory before they fill it.
+        let lists = statements.iter().filter_map(|part| part.params.as_deref());
+        sql::work::allocate(lists.map(params::least_bytes).sum())?;
         let mut arrays = Vec::from_iter(JsonArray::all(
             0,
             params,

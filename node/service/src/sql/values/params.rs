@@ -20,6 +20,20 @@ pub fn read(params: &[wire::sql::Param], types: &[Option<String>]) -> Result<Vec
     all.collect()
 }
 
+/// Returns the least number of bytes that these parameters take after [`read`]. A number that is
+/// too large for a DOUBLE gets all its digits.
+pub fn least_bytes(params: &[wire::sql::Param]) -> usize {
+    let digits = |json: &str| {
+        let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        let (_, exponent) = is_number.then(|| json.split_once(['e', 'E']))??;
+        let exponent: usize = exponent.parse().ok()?;
+        let is_large = json.parse().is_ok_and(f64::is_infinite);
+        is_large.then_some(exponent.min(limits::NUMERIC_DIGITS_MAX))
+    };
+    let all = params.iter().filter_map(|param| digits(param.json()));
+    params.len() * size_of::<Param>() + all.sum::<usize>()
+}
+
 /// Reads the parameter `number`. `name` is its entry in the types.
 fn with_type(number: usize, json: &str, name: Option<&str>) -> Result<Param> {
     let Some(name) = name else {

@@ -53,7 +53,8 @@ struct Parentheses<'a> {
 /// Returns the tokens with parentheses in their long lists.
 pub(super) fn grouped(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let around = parentheses(&tokens);
-    let mut grouped = Vec::with_capacity(tokens.len());
+    let pairs: usize = around.iter().map(|(_, opened)| usize::from(*opened)).sum();
+    let mut grouped = Vec::with_capacity(tokens.len() + 2 * pairs);
     for (token, (closed, opened)) in tokens.into_iter().zip(around) {
         let span = token.span;
         grouped.extend((0..closed).map(|_| TokenWithSpan::new(Token::RParen, span)));

@@ -8,7 +8,7 @@ use sqlparser::keywords::ALL_KEYWORDS;
 use types::ErrorCode;
 use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES, STATEMENTS_MAX};
 
-use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
+use crate::limits::{SQL_CHAIN_MAX, SQL_LONG_TOKENS_MAX, SQL_QUERIES_MAX};
 use crate::parse::{ParsedText, parse, query};
 
 const MANY: usize = 20_000;
@@ -156,6 +156,13 @@ fn lists_of_conditions_and_branches_are_not_deep() {
     }
     let is_long = |text| ParsedText::new(text).unwrap().is_long;
     assert!(is_long("SELECT $10001") && !is_long("SELECT $10000"));
+}
+
+#[test]
+fn a_text_with_a_long_list_has_a_limited_number_of_tokens() {
+    let text = format!("SELECT a{}", " OR a".repeat(SQL_LONG_TOKENS_MAX / 2));
+    let error = parse(&text).unwrap_err();
+    assert!(error.message.contains("too complex"), "{error}");
 }
 
 #[test]

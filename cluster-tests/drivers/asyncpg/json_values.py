@@ -98,7 +98,7 @@ async def main():
         assert tuple(row) == (DOC, "1", "[]", "(1,2)"), row
         await earlier.execute("CREATE TABLE older AS SELECT to_json(1) AS doc")
         row = await earlier.fetchrow("SELECT * FROM older, json_to_record('{\"a\": 1}') t (a json)")
-        assert tuple(row) == ("1", "1"), row
+        assert tuple(row) == (1, "1"), row
         await earlier.close()
         await connection.execute("DROP TABLE docs, made, older CASCADE")
         await connection.close()

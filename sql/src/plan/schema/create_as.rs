@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use sql_catalog::answer::{Answer, ResultColumn, Rows};
 use sql_catalog::failure::Result;
-use sql_functions::settings::JSON_AS_JSON;
 use sql_functions::values::wire_types::{is_exact_json, is_plain_json};
 use sql_query::Declared;
 use sql_syntax::names::QualifiedName;
-use sql_syntax::statement::{ColumnDefinition, CreateTable, CreateTableAs, JsonAsJson};
+use sql_syntax::statement::{ColumnDefinition, CreateTable, CreateTableAs};
 use storage::keys::catalog as keys;
 use storage::{Batch, Snapshot};
 use types::limits::ROWS_PER_STATEMENT_MAX;
@@ -57,10 +56,8 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
         namespace: Some(namespace.record.name.clone()),
         name: name.name.clone(),
     };
-    let chosen = context.session.settings.and_then(|of| of.get(JSON_AS_JSON));
-    let is_exact = chosen.is_some_and(|value| value == JsonAsJson::All.name());
     let table = CreateTable {
-        columns: definitions(columns, &declared, &create.columns, is_exact)?,
+        columns: definitions(columns, &declared, &create.columns)?,
         ..create.table.clone()
     };
     let created = tables::create_in(context, &table, namespace)?;
@@ -108,12 +105,11 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
 }
 
 /// Returns the definitions of columns that can store this result. `names` contains new names for
-/// the first columns. With `is_exact`, computed values of the type `json` keep that name too.
+/// the first columns.
 fn definitions(
     result: Vec<ResultColumn>,
     declared: &[Declared],
     names: &[String],
-    is_exact: bool,
 ) -> types::Result<Vec<ColumnDefinition>> {
     if names.len() > result.len() {
         let message = "too many column names were specified";
@@ -121,8 +117,8 @@ fn definitions(
     }
     let mut columns: Vec<ColumnDefinition> = Vec::with_capacity(result.len());
     for (at, column) in result.into_iter().enumerate() {
-        let has_own_name = is_plain_json(&column)
-            || (is_exact && is_exact_json(&column) && !declared[at].is_jsonb);
+        let has_own_name =
+            is_plain_json(&column) || (is_exact_json(&column) && !declared[at].is_jsonb);
         let name = names.get(at).cloned().unwrap_or(column.name);
         if columns.iter().any(|other| other.name == name) {
             let message = format!("column \"{name}\" specified more than once");

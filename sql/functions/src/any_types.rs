@@ -17,6 +17,7 @@ use super::errors::{external, failed};
 use crate::function_named;
 use crate::identified_by;
 use crate::json::json_text;
+use crate::lists::records;
 use crate::refuse;
 use crate::values::composites::field_names;
 use crate::values::{cast, convert, dimensions, lists};
@@ -342,6 +343,13 @@ fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) ->
                 push_nested(column, field, row, out)?;
             }
             out.push('}');
+        }
+        _ if records::is_partly_json(field) => {
+            return refuse!(
+                Unsupported,
+                "not supported: converting rows to JSON in which a field is JSON in one row and a \
+                 text in another; cast these fields to one type"
+            );
         }
         (_, nested) if nested.is_nested() => {
             return refuse!(

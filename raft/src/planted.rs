@@ -30,7 +30,11 @@ pub(crate) fn write(engine: &dyn Engine, ops: &[Op]) -> Result<()> {
     let flushes = has(Bug::MessagesApart)
         || has(Bug::AppliedApart)
         || is_to_crash_at(CrashPoint::BetweenRuns);
-    if flushes && RUNS.fetch_add(1, Ordering::Relaxed) % FLUSH_RUNS == 0 {
+    if flushes
+        && RUNS
+            .fetch_add(1, Ordering::Relaxed)
+            .is_multiple_of(FLUSH_RUNS)
+    {
         engine.flush()?;
         crash_at(CrashPoint::BetweenRuns);
     }

@@ -30,21 +30,6 @@ pub fn is_record(of: &ArrowType) -> bool {
     }
 }
 
-/// Value of [`TYPE_KEY`] for the field of [`partly_json`].
-const PARTLY_JSON: &str = "partly json";
-
-/// Returns the type of a field that is JSON in some rows and a text in others. Such rows can be
-/// shown, but not converted to JSON.
-pub fn partly_json() -> Field {
-    let metadata = HashMap::from([(TYPE_KEY.to_owned(), PARTLY_JSON.to_owned())]);
-    Field::new("", ArrowType::Utf8, true).with_metadata(metadata)
-}
-
-/// Returns true for the type of [`partly_json`].
-pub fn is_partly_json(field: &Field) -> bool {
-    (field.metadata().get(TYPE_KEY)).is_some_and(|tag| tag == PARTLY_JSON)
-}
-
 /// Returns the text of a row or of an array of rows.
 pub fn record_text(record: Expr) -> Expr {
     let function = ScalarUDF::new_from_impl(RecordText {

@@ -13,11 +13,8 @@ use datafusion::logical_expr::{
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
-use sql_functions::lists::records;
 use sql_functions::values::{convert, lists};
 use types::value::DataType;
-
-use super::chars;
 
 /// Name of the function that makes a row of its arguments.
 pub const STRUCT: &str = "struct";
@@ -42,12 +39,10 @@ pub fn typed(values: &[Expr], schema: &DFSchema) -> Option<Expr> {
         .iter()
         .map(|value| kept_type(&*value.field(schema).ok()?));
     let kept: Vec<Option<Field>> = kept.collect();
-    (kept.iter().any(Option::is_some)).then(|| typed_row(kept).call(values.to_vec()))
-}
-
-fn typed_row(kept: Vec<Option<Field>>) -> ScalarUDF {
-    let signature = Signature::variadic_any(Volatility::Immutable);
-    ScalarUDF::new_from_impl(TypedRow { kept, signature })
+    kept.iter().any(Option::is_some).then(|| {
+        let signature = Signature::variadic_any(Volatility::Immutable);
+        ScalarUDF::new_from_impl(TypedRow { kept, signature }).call(values.to_vec())
+    })
 }
 
 /// Returns the type of a value that is JSON, an array of JSON or a CHAR(n). Only the metadata of a
@@ -93,7 +88,6 @@ pub fn check_alike(what: &str, left: &Field, right: &Field) -> Result<()> {
 /// # Errors
 /// Those of [`check_alike`].
 pub fn of_one_type(what: &str, mut rows: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    mixed_as_texts(rows.iter_mut().collect(), schema)?;
     let mut kept: BTreeMap<usize, FieldRef> = BTreeMap::new();
     for row in &rows {
         if let Ok(ArrowType::Struct(fields)) = row.get_type(schema) {
@@ -130,40 +124,6 @@ pub fn of_one_type(what: &str, mut rows: Vec<Expr>, schema: &DFSchema) -> Result
         }
     }
     Ok(rows)
-}
-
-/// Makes a text of each field that is JSON or a CHAR(n) in only some of these rows, and a text in
-/// the others. The rows then look as in PostgreSQL.
-fn mixed_as_texts(rows: Vec<&mut Expr>, schema: &DFSchema) -> Result<()> {
-    let listed = rows.into_iter().filter_map(|row| match row {
-        Expr::ScalarFunction(call) if call.func.name() == STRUCT => Some(call),
-        _ => None,
-    });
-    let mut rows: Vec<&mut ScalarFunction> = listed.collect();
-    let width = rows.iter().map(|row| row.args.len()).min().unwrap_or(0);
-    let mut mixed: BTreeMap<usize, Option<Field>> = BTreeMap::new();
-    for at in 0..width {
-        let values: Vec<&mut Expr> = rows.iter_mut().map(|row| &mut row.args[at]).collect();
-        let fields = values.iter().filter_map(|value| value.field(schema).ok());
-        let fields = Vec::from_iter(fields.filter(|field| !field.data_type().is_null()));
-        if !fields.iter().all(|field| field.data_type().is_string()) {
-            mixed_as_texts(values, schema)?;
-        } else if (fields.windows(2)).any(|pair| kept_type(&pair[0]) != kept_type(&pair[1])) {
-            for value in values {
-                let text = Box::new(chars::padded(std::mem::take(value), schema)?);
-                *value = Expr::Cast(Cast::new(text, ArrowType::Utf8));
-            }
-            let has_json = (fields.iter()).any(|of| convert::data_type(of) == DataType::Json);
-            mixed.insert(at, has_json.then(records::partly_json));
-        }
-    }
-    for row in rows.into_iter().filter(|_| !mixed.is_empty()) {
-        let own = |value: &Expr| kept_type(&*value.field(schema).ok()?);
-        let kept = (row.args.iter().enumerate())
-            .map(|(at, value)| mixed.get(&at).cloned().unwrap_or_else(|| own(value)));
-        row.func = Arc::new(typed_row(kept.collect()));
-    }
-    Ok(())
 }
 
 /// Does the same as DataFusion's function [`STRUCT`], but keeps the types of some values.

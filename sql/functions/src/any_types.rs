@@ -17,7 +17,7 @@ use super::errors::{external, failed};
 use crate::function_named;
 use crate::identified_by;
 use crate::json::json_text;
-use crate::lists::records;
+use crate::lists::mixed_rows;
 use crate::refuse;
 use crate::values::composites::field_names;
 use crate::values::{cast, convert, dimensions, lists};
@@ -344,7 +344,7 @@ fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) ->
             }
             out.push('}');
         }
-        _ if records::is_partly_json(field) => {
+        _ if mixed_rows::is_partly_json(field) => {
             return refuse!(
                 Unsupported,
                 "not supported: converting rows to JSON in which a field is JSON in one row and a \

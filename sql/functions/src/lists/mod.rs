@@ -4,6 +4,7 @@ pub mod array_functions;
 mod array_parts;
 pub mod arrays;
 pub mod dimensions;
+pub mod mixed_rows;
 pub mod paths;
 pub mod records;
 pub mod series;

@@ -73,7 +73,7 @@ impl ScalarUDFImpl for RecordText {
 
 /// Returns the text of one element of an array, or `None` for NULL. The recursion is as deep as the
 /// type of the array, which the parser limits.
-fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option<String>> {
+pub(super) fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option<String>> {
     if array.is_null(row) {
         return Ok(None);
     }

@@ -13,8 +13,8 @@ use datafusion::logical_expr::{
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
-use sql_functions::values::{convert, lists};
-use types::value::DataType;
+use sql_functions::lists::mixed_rows::{self, kept_type};
+use sql_functions::values::lists;
 
 /// Name of the function that makes a row of its arguments.
 pub const STRUCT: &str = "struct";
@@ -43,19 +43,6 @@ pub fn typed(values: &[Expr], schema: &DFSchema) -> Option<Expr> {
         let signature = Signature::variadic_any(Volatility::Immutable);
         ScalarUDF::new_from_impl(TypedRow { kept, signature }).call(values.to_vec())
     })
-}
-
-/// Returns the type of a value that is JSON, an array of JSON or a CHAR(n). Only the metadata of a
-/// field tells these from TEXT.
-fn kept_type(value: &Field) -> Option<Field> {
-    if let Some(element) = lists::element_of(value) {
-        return (element.innermost() == DataType::Json).then(|| lists::field("", element, true));
-    }
-    let is_json = value.data_type().is_string() && convert::data_type(value) == DataType::Json;
-    match convert::char_length(value) {
-        Some(length) => Some(convert::char("", length, true)),
-        None => is_json.then(|| convert::field("", DataType::Json, true)),
-    }
 }
 
 /// Checks that two rows, or arrays of rows, can be values of the same column. Other types pass.
@@ -88,6 +75,14 @@ pub fn check_alike(what: &str, left: &Field, right: &Field) -> Result<()> {
 /// # Errors
 /// Those of [`check_alike`].
 pub fn of_one_type(what: &str, mut rows: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    let types = rows.iter().map(|row| row.get_type(schema));
+    let types = Vec::from_iter(types.map(|of| of.unwrap_or(ArrowType::Null)));
+    let alike = mixed_rows::alike(&Vec::from_iter(&types));
+    for ((row, own), alike) in rows.iter_mut().zip(&types).zip(alike) {
+        if *own != alike {
+            *row = mixed_rows::converted(std::mem::take(row), alike);
+        }
+    }
     let mut kept: BTreeMap<usize, FieldRef> = BTreeMap::new();
     for row in &rows {
         if let Ok(ArrowType::Struct(fields)) = row.get_type(schema) {

@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias, Union, Window,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::lists::mixed_rows;
 use sql_functions::values::{convert, numerics};
 use types::value::DataType;
 
@@ -94,6 +95,7 @@ fn join_of_one_type(mut join: Join) -> Result<Join> {
 
 fn union_of_one_type(mut union: Union) -> Result<LogicalPlan> {
     type_literals(&mut union.inputs)?;
+    unmix_rows(&mut union.inputs)?;
     if let Some((first, others)) = union.inputs.split_first() {
         for other in others {
             comparable::check_columns("UNION", first.schema(), other.schema())?;
@@ -125,6 +127,28 @@ fn union_of_one_type(mut union: Union) -> Result<LogicalPlan> {
     // created it.
     let inputs = inputs.collect::<Result<_>>()?;
     Union::try_new_with_loose_types(inputs).map(LogicalPlan::Union)
+}
+
+/// Converts the rows in the columns of these queries as [`mixed_rows`] describes.
+fn unmix_rows(inputs: &mut [Arc<LogicalPlan>]) -> Result<()> {
+    let width = inputs.first().map_or(0, |of| of.schema().fields().len());
+    for at in 0..width {
+        let types = inputs.iter().map(|of| of.schema().field(at).data_type());
+        let alike = mixed_rows::alike(&Vec::from_iter(types));
+        for (input, to) in inputs.iter_mut().zip(alike) {
+            if *input.schema().field(at).data_type() == to {
+                continue;
+            }
+            let columns = input.schema().columns();
+            let Column { relation, name, .. } = columns[at].clone();
+            let mut columns = Vec::from_iter(columns.into_iter().map(Expr::Column));
+            let rows = mixed_rows::converted(std::mem::take(&mut columns[at]), to);
+            columns[at] = rows.alias_qualified(relation, name);
+            let plan = LogicalPlanBuilder::new_from_arc(Arc::clone(input)).project(columns)?;
+            *input = Arc::new(plan.build()?);
+        }
+    }
+    Ok(())
 }
 
 /// Converts the columns of a query to these types. `None` stands for a column that stays as it is.

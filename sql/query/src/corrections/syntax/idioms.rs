@@ -22,7 +22,7 @@ use sql_syntax::visitors::visit_mut;
 use sql_syntax::{array_names, names};
 use sqlparser::ast::{
     BinaryOperator, CastKind, DataType, Distinct, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Select, UnaryOperator, Value, VisitMut, VisitorMut,
+    FunctionArgExpr, FunctionArguments, Query, Select, UnaryOperator, Value, VisitMut, VisitorMut,
 };
 use types::{Error, Result};
 
@@ -66,6 +66,11 @@ impl VisitorMut for Translator {
         if !matches!(select.distinct, Some(Distinct::On(_))) {
             whole_rows::replace_items(&mut select.projection);
         }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        whole_rows::replace_in_groups(query);
         ControlFlow::Continue(())
     }
 

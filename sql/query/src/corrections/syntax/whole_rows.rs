@@ -10,7 +10,8 @@ use sql_syntax::names;
 use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, SelectItem, Value,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, ObjectName,
+    Query, SelectItem, SetExpr, Value, VisitMut,
 };
 
 pub use super::set_functions::ROW_OF;
@@ -70,6 +71,40 @@ pub fn replace_items(items: &mut [SelectItem]) {
     for item in items {
         if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
             write_rows(expr);
+        }
+    }
+}
+
+/// Does [`write_rows`] in every ARRAY and CASE of a query with groups or DISTINCT, because an
+/// expression must have the same form in all its clauses.
+pub fn replace_in_groups(query: &mut Query) {
+    fn replace(part: &mut impl VisitMut) {
+        let _: ControlFlow<()> = visit_expressions_mut(part, |expr| {
+            if matches!(expr, Expr::Array(_) | Expr::Case { .. }) {
+                write_rows(expr);
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    let mut bodies = vec![&mut *query.body];
+    while let Some(body) = bodies.pop() {
+        let select = match body {
+            SetExpr::SetOperation { left, right, .. } => {
+                bodies.extend([&mut **left, &mut **right]);
+                continue;
+            }
+            SetExpr::Select(select) => select,
+            _ => continue,
+        };
+        let has_none =
+            matches!(&select.group_by, GroupByExpr::Expressions(all, _) if all.is_empty());
+        if !has_none || select.distinct.is_some() {
+            replace(&mut select.projection);
+            replace(&mut select.distinct);
+            replace(&mut select.group_by);
+            replace(&mut select.having);
+            replace(&mut select.named_window);
+            replace(&mut query.order_by);
         }
     }
 }

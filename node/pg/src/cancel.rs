@@ -4,6 +4,7 @@
 //! for the client again. One that arrives during Parse therefore cancels the Execute behind it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
 use futures::FutureExt;
@@ -18,6 +19,8 @@ pub struct Cancel {
     handle: Option<Arc<ConnectionHandle>>,
     /// Receives the request. `None` while requests are ignored.
     request: Mutex<Option<Receiver<()>>>,
+    /// Number of requests that have arrived.
+    arrived: AtomicU64,
 }
 
 impl Cancel {
@@ -25,7 +28,7 @@ impl Cancel {
     pub fn new(handle: Option<Arc<ConnectionHandle>>) -> Cancel {
         Cancel {
             handle,
-            request: Mutex::new(None),
+            ..Cancel::default()
         }
     }
 
@@ -40,7 +43,18 @@ impl Cancel {
 
     /// Forgets a request that has had no effect, and ignores further ones.
     pub fn forget(&self) {
+        drop(self.check());
         *self.request.lock() = None;
+    }
+
+    /// Returns the number of requests that were used or forgotten.
+    pub fn count(&self) -> u64 {
+        self.arrived.load(Ordering::Relaxed)
+    }
+
+    fn canceled(&self) -> PgWireError {
+        self.arrived.fetch_add(1, Ordering::Relaxed);
+        PgWireError::QueryCanceled
     }
 
     /// Waits for a request, and returns the error for the cancelled statement. Each request cancels
@@ -52,18 +66,18 @@ impl Cancel {
             None => Poll::Ready(false),
         });
         let is_requested = received.await;
-        self.forget();
+        *self.request.lock() = None;
         if !is_requested {
             std::future::pending::<()>().await;
         }
-        PgWireError::QueryCanceled
+        self.canceled()
     }
 
     /// Returns the error of [`Cancel::requested`] if a request has already arrived.
     pub fn check(&self) -> PgWireResult<()> {
         let mut request = self.request.lock();
         let arrived = request.take_if(|request| request.try_recv() == Ok(Some(())));
-        arrived.map_or(Ok(()), |_| Err(PgWireError::QueryCanceled))
+        arrived.map_or(Ok(()), |_| Err(self.canceled()))
     }
 }
 

@@ -23,6 +23,18 @@ async fn a_cancelled_copy_inserts_nothing() {
         .batch_execute("CREATE TABLE t (id INT)")
         .await
         .unwrap();
+    copy_and_cancel(&cluster, &client, "").await;
+    let copied = copy_in(&client, "COPY t FROM STDIN", "2\n").await;
+    assert_eq!(copied.unwrap(), 1);
+    assert_eq!(copy_out(&client, "COPY t TO STDOUT").await, "2\n");
+
+    let in_parts = "SET duet.copy_in_parts = on";
+    client.batch_execute(in_parts).await.unwrap();
+    copy_and_cancel(&cluster, &client, &"3\n".repeat(5_000)).await;
+}
+
+/// Cancels a COPY after its first row, sends the `rest`, and expects an error.
+async fn copy_and_cancel(cluster: &Cluster, client: &Client, rest: &str) {
     let mut sink = pin!(client.copy_in("COPY t FROM STDIN").await.unwrap());
     sink.send(Bytes::from("1\n")).await.unwrap();
     let mut other = TcpStream::connect(cluster.nodes()[0].pg).await.unwrap();
@@ -30,11 +42,9 @@ async fn a_cancelled_copy_inserts_nothing() {
     token.cancel_query_raw(&mut other, NoTls).await.unwrap();
     // The node closes this connection once it has passed the request on.
     other.read_to_end(&mut Vec::new()).await.unwrap();
+    sink.send(Bytes::from(rest.to_owned())).await.unwrap();
     let error = sink.finish().await.unwrap_err();
     assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
-    let copied = copy_in(&client, "COPY t FROM STDIN", "2\n").await;
-    assert_eq!(copied.unwrap(), 1);
-    assert_eq!(copy_out(&client, "COPY t TO STDOUT").await, "2\n");
 }
 
 #[tokio::test]

@@ -138,7 +138,13 @@ impl Input {
                         session.begin_load(table).await?;
                     }
                 }
+                let cancels = session.cancel.count();
                 self.insert(session).await?;
+                // A request that came too late for this part still ends the COPY.
+                if session.cancel.count() != cancels {
+                    return Err(PgWireError::QueryCanceled);
+                }
+                session.cancel.listen().await;
             }
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
 use service::sql::Described;
+use sql::param::TypeText;
 use sql::parse::declared_params;
 use sql::statement::PrepareStatement;
 use sql::values::datetime::depends_on_time_zone;
@@ -29,11 +30,22 @@ pub struct Named {
     pub text: String,
     /// Declared types of the parameters.
     pub chosen: ChosenTypes,
+    /// The parameters of enum types, whose names in `chosen` may be outdated.
+    pub enums: Vec<EnumParam>,
     /// Types of the parameters. `None` for an array, which is passed as text.
     params: Vec<Option<Type>>,
     /// Time zone of the session when the statement was prepared.
     time_zone: TimeZone,
     _held: Held,
+}
+
+/// A parameter that is declared with an enum type, or with an array of it.
+#[derive(Clone, Copy)]
+pub struct EnumParam {
+    pub position: usize,
+    /// The object id of the enum type.
+    pub oid: u32,
+    pub is_array: bool,
 }
 
 impl NamedStatements {
@@ -46,7 +58,7 @@ impl NamedStatements {
     pub fn add(
         &mut self,
         (statement, chosen, time_zone): (&PrepareStatement, ChosenTypes, TimeZone),
-        described: &Described,
+        (described, enums): (&Described, Vec<EnumParam>),
         memory: &Memory,
     ) -> Result<()> {
         let name = statement.name.clone();
@@ -64,10 +76,14 @@ impl NamedStatements {
             (!is_array).then(|| values::pg_type(*data_type))
         });
         let params: Vec<Option<Type>> = params.collect();
-        let bytes = name.len() + statement.text.len() + size_of_val(params.as_slice());
+        let bytes = name.len()
+            + statement.text.len()
+            + size_of_val(params.as_slice())
+            + size_of_val(enums.as_slice());
         let named = Named {
             text: statement.text.clone(),
             chosen,
+            enums,
             params,
             time_zone,
             _held: memory.hold(size_of::<Named>() + bytes)?,
@@ -82,6 +98,13 @@ impl NamedStatements {
             let message = format!("prepared statement \"{name}\" does not exist");
             SqlState::UndefinedStatement.invalid(message)
         })
+    }
+
+    /// Gives the parameters of a statement these names of types.
+    pub fn declare(&mut self, name: &str, types: Vec<(usize, TypeText)>) {
+        if let Some(named) = self.0.get_mut(name) {
+            named.chosen.declared.extend(types);
+        }
     }
 
     /// Removes a statement if it exists, or all statements if there is no name.

@@ -1,6 +1,7 @@
 //! Runs and describes the statements about the session itself, such as SET and PREPARE.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use pgwire::error::PgWireResult;
 use service::sql::Described;
@@ -14,7 +15,7 @@ use types::Result;
 use types::value::DataType;
 
 use super::{Session, done, of};
-use crate::named::chosen_types;
+use crate::named::{EnumParam, chosen_types};
 use crate::results::Outcome;
 use crate::session_state::SessionState;
 use crate::settings::SHOWN_COLUMNS;
@@ -91,25 +92,52 @@ impl Session {
         }
         let mut chosen = chosen_types(&self.client, statement).await?;
         // Only a cast gives a parameter the order of an enum type. One to a domain could cut texts.
-        let (mut are_enums, none) = (HashMap::new(), ChosenTypes::default());
-        for (at, of) in &statement.user_types {
-            if !are_enums.contains_key(of) {
-                let query = format!("SELECT $1::{of}\nIS NULL");
-                let is_enum = match self.describe_in(state, &query, &none).await {
-                    // Of the types of users, only enum types have arrays.
-                    Ok(cast) => !cast.enum_params.is_empty() || of.ends_with(']'),
+        let (mut oids, none, mut enums) = (HashMap::new(), ChosenTypes::default(), Vec::new());
+        for (position, of) in &statement.user_types {
+            let is_array = of.ends_with(']');
+            if !oids.contains_key(of) {
+                let element = of.trim_end_matches(|c: char| "[] ".contains(c));
+                let query = format!("SELECT $1::{element}\nIS NULL");
+                let oid = match self.describe_in(state, &query, &none).await {
+                    Ok(cast) => cast.enum_params.first().map(|(_, oid)| *oid),
                     Err(error) if error.retryable() => return Err(error),
-                    Err(_) => false,
+                    Err(_) => None,
                 };
-                are_enums.insert(of, is_enum);
+                oids.insert(of, oid);
             }
-            if are_enums[of] {
-                chosen.declared.insert(*at, of.clone());
+            if let Some(oid) = oids[of] {
+                chosen.declared.insert(*position, of.clone());
+                enums.push(EnumParam {
+                    position: *position,
+                    oid,
+                    is_array,
+                });
             }
         }
         let described = self.describe_in(state, &statement.text, &chosen).await?;
         let prepared = (statement, chosen, state.chosen.time_zone.clone());
-        state.named.add(prepared, &described, &self.memory)
+        state.named.add(prepared, (&described, enums), &self.memory)
+    }
+
+    /// Looks up the names of the enum types of a prepared statement, because they change with
+    /// `search_path` and with ALTER TYPE.
+    async fn rename_enums(&self, state: &mut SessionState, name: &str) -> Result<()> {
+        let (mut names, mut types) = (HashMap::new(), Vec::new());
+        for param in state.named.get(name)?.enums.clone() {
+            if let Entry::Vacant(unknown) = names.entry(param.oid) {
+                let query = format!("SELECT pg_catalog.format_type({}, NULL)", param.oid);
+                let query = self.parsed(&query).await?;
+                let found = self.request_timed(state, &query, Vec::new(), false).await?;
+                unknown.insert(found.first_row()?.pop().flatten());
+            }
+            // A dropped type has this name.
+            if let Some(of) = names[&param.oid].as_ref().filter(|of| *of != "???") {
+                let brackets = if param.is_array { "[]" } else { "" };
+                types.push((param.position, format!("{of}{brackets}").into()));
+            }
+        }
+        state.named.declare(name, types);
+        Ok(())
     }
 
     /// Returns the text of the statement that EXECUTE runs, and its parameters.
@@ -124,7 +152,7 @@ impl Session {
             name,
             arguments,
         } = execute;
-        state.named.get(name)?;
+        self.rename_enums(state, name).await?;
         let texts = match arguments {
             Arguments::Literals(texts) => texts.clone(),
             Arguments::Query(query) => {
@@ -156,6 +184,7 @@ impl Session {
             SessionStatement::Show(None) => SHOWN_COLUMNS.to_vec(),
             SessionStatement::Show(Some(name)) => vec![shown_name(name)],
             SessionStatement::Execute(execute) if execute.before.is_empty() => {
+                self.rename_enums(state, &execute.name).await.map_err(of)?;
                 let named = state.named.get(&execute.name).map_err(of)?;
                 let (text, params) = (named.text.clone(), named.chosen.clone());
                 let described = self.describe_in(state, &text, &params).await;

@@ -168,7 +168,7 @@ fn column_change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
         Ok(TableChange::DropExpression { column, if_exists })
     } else if tokens.take_words(&["TYPE"]) || tokens.take_words(&["SET", "DATA", "TYPE"]) {
         let declared = column_type(tokens)?;
-        let _always = collation_of(tokens, declared.data_type)?;
+        let _always = collation_of(tokens, &declared)?;
         let using = match tokens.take_words(&["USING"]) {
             true => Some(tokens.expr()?),
             false => None,

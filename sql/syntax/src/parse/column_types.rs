@@ -133,9 +133,12 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
 }
 
 /// Takes the collation of a column with this type, if it is next; see [`collation`].
-pub(super) fn collation_of(tokens: &mut Tokens<'_>, of: DataType) -> Result<bool> {
+pub(super) fn collation_of(tokens: &mut Tokens<'_>, declared: &ColumnType) -> Result<bool> {
     let at = tokens.location();
     let found = collation(tokens)?;
+    let name = declared.type_name.as_ref().filter(|_| found);
+    let built_in = name.and_then(|of| quoted_built_in(&of.name, declared.data_type));
+    let of = built_in.as_ref().unwrap_or(declared).data_type;
     let item = match of {
         DataType::Array(item) => item.innermost(),
         of => of,
@@ -247,23 +250,26 @@ fn may_be_of_user(name: &str) -> bool {
     name == "character" || (name.contains(char::is_uppercase) && !names::is_built_in_type(name))
 }
 
-/// Gives a column the built-in type that a quoted name, such as `"FLOAT"`, means if no user's type
-/// has it. Returns false if there is none.
-pub fn set_built_in_type(column: &mut Column, name: &str) -> bool {
-    if !may_be_of_user(name)
-        || !name
-            .bytes()
-            .all(|of| of.is_ascii_alphanumeric() || of == b'_')
-    {
-        return false;
+/// Returns the built-in type that a quoted name, such as `"FLOAT"`, means if no user's type has it.
+/// It has the dimensions of `parsed`, the type that [`column_type`] has returned.
+pub(super) fn quoted_built_in(name: &str, parsed: DataType) -> Option<ColumnType> {
+    let is_word = (name.bytes()).all(|of| of.is_ascii_alphanumeric() || of == b'_');
+    if !may_be_of_user(name) || !is_word {
+        return None;
     }
-    let brackets = match column.data_type {
+    let brackets = match parsed {
         DataType::Array(of) => "[]".repeat(of.dimensions()),
         _ => String::new(),
     };
     let (text, dialect) = (format!("{name}{brackets}"), BoundedDialect::new());
     let parsed = Tokens::new(&text, &dialect).and_then(|mut tokens| column_type(&mut tokens));
-    let Some(of) = parsed.ok().filter(|of| of.type_name.is_none()) else {
+    parsed.ok().filter(|of| of.type_name.is_none())
+}
+
+/// Gives a column the built-in type that a quoted name, such as `"FLOAT"`, means if no user's type
+/// has it. Returns false if there is none.
+pub fn set_built_in_type(column: &mut Column, name: &str) -> bool {
+    let Some(of) = quoted_built_in(name, column.data_type) else {
         return false;
     };
     (column.data_type, column.length) = (of.data_type, of.length);

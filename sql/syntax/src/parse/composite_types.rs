@@ -33,7 +33,7 @@ fn attribute(tokens: &mut Tokens<'_>) -> Result<AttributeDefinition> {
 fn with_type(tokens: &mut Tokens<'_>, name: String) -> Result<AttributeDefinition> {
     let (declared, is_array) = attribute_type(tokens)?;
     // The collation has no effect.
-    collation_of(tokens, declared.data_type)?;
+    collation_of(tokens, &declared)?;
     let column = ColumnDefinition {
         name,
         data_type: declared.data_type,

@@ -36,7 +36,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
             }
         } else if tokens.take_words(&["CHECK"]) {
             checks.push(check(tokens, constraint)?);
-        } else if collation_of(tokens, declared.data_type)? {
+        } else if collation_of(tokens, &declared)? {
             // The collation has no effect.
         } else if tokens.take_words(&["UNIQUE"]) {
             return Err(impossible("unique", at));

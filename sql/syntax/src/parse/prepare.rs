@@ -7,7 +7,7 @@ use types::limits::PARAM_TYPE_MAX_BYTES;
 use types::value::DataType;
 use types::{Result, SqlState};
 
-use super::column_types::{ColumnType, column_type};
+use super::column_types::{column_type, quoted_built_in};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
 use super::tokens::{Tokens, string_of};
@@ -38,17 +38,17 @@ pub(super) fn prepare(
     let declared = match tokens.at(&Token::LParen) {
         true => tokens.parenthesized(|tokens| {
             let start = tokens.location();
-            let ColumnType {
-                data_type,
-                type_name,
-                is_jsonb,
-                ..
-            } = column_type(tokens)?;
-            if let Some(of) = type_name.filter(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
-                let is_of_user = !is_built_in_type(&of.name);
-                named_types.push((is_of_user.then_some(position), start, tokens.location()));
+            let mut declared = column_type(tokens)?;
+            let name = declared.type_name.take();
+            if let Some(of) = name.filter(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
+                let position = (!is_built_in_type(&of.name)).then_some(position);
+                let built_in = quoted_built_in(&of.name, declared.data_type);
+                let built_in = built_in.filter(|_| of.namespace.is_none());
+                named_types.push((position, built_in.is_none(), start..=tokens.location()));
+                declared = built_in.unwrap_or(declared);
             }
             position += 1;
+            let (data_type, is_jsonb) = (declared.data_type, declared.is_jsonb);
             Ok((data_type != DataType::Enum).then_some(DeclaredType {
                 data_type,
                 is_jsonb,
@@ -82,14 +82,16 @@ pub(super) fn prepare(
     }
     let text = tokens.text();
     let mut offsets = Offsets::new(text);
-    let casts = named_types.into_iter().map(|(position, start, end)| {
-        let (start, end) = (offsets.of(start), offsets.of(end));
-        if let Some(at) = position.filter(|_| end - start <= PARAM_TYPE_MAX_BYTES) {
-            user_types.push((at, text[start..end].trim().into()));
-        }
-        // The line break ends a `--` comment that may follow the type.
-        format!("NULL::{}\nIS NULL", &text[start..end])
-    });
+    let casts = named_types
+        .into_iter()
+        .filter_map(|(position, must_exist, place)| {
+            let (start, end) = (offsets.of(*place.start()), offsets.of(*place.end()));
+            if let Some(at) = position.filter(|_| end - start <= PARAM_TYPE_MAX_BYTES) {
+                user_types.push((at, text[start..end].trim().into()));
+            }
+            // The line break ends a `--` comment that may follow the type.
+            must_exist.then(|| format!("NULL::{}\nIS NULL", &text[start..end]))
+        });
     let casts: Vec<String> = casts.collect();
     let types_query = (!casts.is_empty()).then(|| format!("VALUES ({})", casts.join("), (")));
     Ok(PrepareStatement {

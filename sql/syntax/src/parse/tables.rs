@@ -238,7 +238,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
                 return Err(invalid(&message, at));
             }
             generation = Some(generated(tokens)?);
-        } else if collation_of(tokens, declared.data_type)? || compression(tokens)? {
+        } else if collation_of(tokens, &declared)? || compression(tokens)? {
             continue;
         } else if tokens.take_words(&["PRIMARY", "KEY"]) {
             let key = primary_key(tokens, constraint, Some(&name))?;

@@ -12,8 +12,8 @@ CREATE INDEX chats_updated_at_id_idx ON chat.chats (updated_at, id);
 ALTER TABLE chat.chats ENABLE ROW LEVEL SECURITY;
 CREATE POLICY owns ON chat.chats FOR ALL USING (true);
 
--- Each question starts a job, which does nothing if the chat has its title. The messages have only
--- the id of the question, so these topics keep no text of a deleted chat.
+-- Each question starts a job, which does nothing if the chat has its title. Workers get only
+-- the id of the question, so they never see the text of a deleted chat.
 CREATE TOPIC chat.titles WITH (retention_seconds = 604800);
 CREATE TOPIC chat.dead_titles WITH (retention_seconds = 604800);
 ALTER TOPIC chat.titles ADD SOURCE chat.messages ON INSERT

@@ -1,5 +1,5 @@
-//! Passwords: argon2id in PHC string format, with the crate's defaults (19 MiB, 2 passes, RFC
-//! 9106).
+//! Hashes and checks passwords, and limits the attempts to log in. A hash is argon2id in PHC string
+//! format, with the crate's defaults (19 MiB, 2 passes, RFC 9106).
 //!
 //! Hashing deliberately takes tens of milliseconds of CPU time, and every login attempt causes it.
 //! [`PasswordWork`] therefore limits how many hashes run and wait, and is fair between addresses.

@@ -142,7 +142,7 @@ default settings of databases and users
   ALTER DATABASE d SET timezone = 'UTC'
   ALTER ROLE u SET search_path TO a, b
   ALTER USER u RESET ALL
-ALTER SYSTEM, except for isolation, files_to, json_as_json and the limits of users
+ALTER SYSTEM, except for isolation, files_to, json_as_json, user_statements and the limits of users
   ALTER SYSTEM SET work_mem = '1GB'
 role membership
   GRANT readers TO u

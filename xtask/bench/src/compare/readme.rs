@@ -44,7 +44,10 @@ mod tests {
 
     #[test]
     fn the_pages_of_this_repository_have_places_for_the_tables() {
-        assert!(replace(include_str!("../../../../README.md"), "steps", "").is_some());
+        let readme = include_str!("../../../../README.md");
+        for name in ["steps", "queries"] {
+            assert!(replace(readme, name, "").is_some(), "{name}");
+        }
         let page = include_str!("../../../../docs/performance.md");
         for name in ["steps", "answers", "follow", "search", "queries"] {
             assert!(replace(page, name, "").is_some(), "{name}");

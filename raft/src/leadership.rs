@@ -119,7 +119,9 @@ pub(crate) fn follow(
 }
 
 fn update_addresses(metrics: &Metrics, peers: &Peers) {
-    let nodes = metrics.membership_config.membership().nodes();
+    let membership = metrics.membership_config.membership();
+    peers.keep_only(|node_id| membership.get_node(&node_id).is_some());
+    let nodes = membership.nodes();
     let addresses = nodes.map(|(node_id, member)| (*node_id, member.rpc.as_str()));
     peers.addresses().set_members(addresses);
 }

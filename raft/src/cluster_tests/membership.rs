@@ -193,6 +193,22 @@ async fn a_removed_leader_transfers_its_leadership_and_the_cluster_keeps_working
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn connections_to_a_removed_node_are_closed() {
+    let [first, second, _third] = three().await;
+    second.raft.status().await;
+    let peers = second.raft.peers();
+    assert!(peers.has_link(1) && peers.has_link(3));
+    in_time(first.raft.remove(3)).await.unwrap();
+    in_time(async {
+        while peers.has_link(3) {
+            second.raft.read_index(TEST_TIMEOUT).await.unwrap();
+        }
+    })
+    .await;
+    assert!(peers.has_link(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_that_is_made_leader_transfers_its_leadership_again() {
     let [first, second, third] = three().await;
     first.set("key", "1").await.unwrap();

@@ -156,6 +156,20 @@ impl Peers {
         &self.shared.addresses
     }
 
+    /// Closes the connections to all other nodes once their calls have ended. Those to a removed
+    /// node would otherwise stay open for ever, if its replacement listens at the same address.
+    pub(crate) fn keep_only(&self, is_member: impl Fn(NodeId) -> bool) {
+        lock(&self.shared.channels).retain(|(node_id, _), _| is_member(*node_id));
+        lock(&self.shared.sessions).retain(|node_id, _| is_member(*node_id));
+    }
+
+    /// Returns true if a connection to the node is kept.
+    #[cfg(test)]
+    pub(crate) fn has_link(&self, node_id: NodeId) -> bool {
+        let channels = lock(&self.shared.channels);
+        channels.keys().any(|(target, _)| *target == node_id)
+    }
+
     /// The reasons why nodes have not responded to status requests.
     pub(crate) fn failures(&self) -> &Failures {
         &self.shared.failures

@@ -184,7 +184,7 @@ impl LeaderTransfers {
             ));
         }
         let successors = match leads {
-            true => self.successors().await,
+            true => self.successors_for_drain().await?,
             false => Vec::new(),
         };
         if !successors.is_empty() && successors.iter().all(|successor| successor.draining) {
@@ -201,6 +201,21 @@ impl LeaderTransfers {
             // The node stays draining, and tries again by itself.
             Err(error) => Err(error),
         }
+    }
+
+    /// Like [`LeaderTransfers::successors`], but waits briefly for the other voters if all that
+    /// have answered are draining. A new leader has heard only from a quorum.
+    async fn successors_for_drain(&self) -> Result<Vec<Successor>> {
+        let successors = self.successors().await;
+        if successors.iter().any(|successor| !successor.draining) {
+            return Ok(successors);
+        }
+        let all_answer = |metrics: &Metrics| {
+            let mut voters = metrics.membership_config.voter_ids();
+            voters.all(|voter| self.members.answers(metrics, voter))
+        };
+        self.members.wait_until(all_answer).await?;
+        Ok(self.successors().await)
     }
 
     /// Returns true once this node was told to drain.

@@ -12,7 +12,7 @@ use sql::statement::{
     Arguments, Discarded, ExecuteStatement, Isolation, PrepareStatement, SessionStatement,
 };
 use types::Result;
-use types::value::DataType;
+use types::value::{DataType, ElementType};
 
 use super::{Session, done, of};
 use crate::named::{EnumParam, chosen_types};
@@ -96,7 +96,7 @@ impl Session {
         for (position, of) in &statement.user_types {
             let is_array = of.ends_with(']');
             if !oids.contains_key(of) {
-                let element = of.trim_end_matches(|c: char| "[] ".contains(c));
+                let element = of.trim_end_matches("[]");
                 let query = format!("SELECT $1::{element}\nIS NULL");
                 let oid = match self.describe_in(state, &query, &none).await {
                     Ok(cast) => cast.enum_params.first().map(|(_, oid)| *oid),
@@ -106,6 +106,11 @@ impl Session {
                 oids.insert(of, oid);
             }
             if let Some(oid) = oids[of] {
+                // A quoted name, such as "Float", may have been taken for a built-in type.
+                if let Some(value) = chosen.values.get_mut(*position) {
+                    let text = ElementType::try_from(DataType::Text).ok();
+                    *value = text.filter(|_| is_array).map(DataType::Array);
+                }
                 chosen.declared.insert(*position, of.clone());
                 enums.push(EnumParam {
                     position: *position,

@@ -11,7 +11,7 @@ use super::column_types::{column_type, quoted_built_in};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
 use super::tokens::{Tokens, string_of};
-use crate::names::is_built_in_type;
+use crate::names::{is_built_in_type, quoted};
 use crate::param::DeclaredType;
 use crate::statement::{Arguments, ExecuteStatement, PrepareStatement, Statement};
 
@@ -41,11 +41,22 @@ pub(super) fn prepare(
             let mut declared = column_type(tokens)?;
             let name = declared.type_name.take();
             if let Some(of) = name.filter(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
-                let position = (!is_built_in_type(&of.name)).then_some(position);
+                let brackets = match declared.data_type {
+                    DataType::Array(_) => "[]",
+                    _ => "",
+                };
+                let name = match &of.namespace {
+                    Some(namespace) => format!("{}.{}", quoted(namespace), quoted(&of.name)),
+                    None => quoted(&of.name),
+                };
+                if !is_built_in_type(&of.name) && name.len() <= PARAM_TYPE_MAX_BYTES {
+                    user_types.push((position, format!("{name}{brackets}").into()));
+                }
                 let built_in = quoted_built_in(&of.name, declared.data_type);
-                let built_in = built_in.filter(|_| of.namespace.is_none());
-                named_types.push((position, built_in.is_none(), start..=tokens.location()));
-                declared = built_in.unwrap_or(declared);
+                match built_in.filter(|_| of.namespace.is_none()) {
+                    Some(built_in) => declared = built_in,
+                    None => named_types.push((start, tokens.location())),
+                }
             }
             position += 1;
             let (data_type, is_jsonb) = (declared.data_type, declared.is_jsonb);
@@ -82,16 +93,11 @@ pub(super) fn prepare(
     }
     let text = tokens.text();
     let mut offsets = Offsets::new(text);
-    let casts = named_types
-        .into_iter()
-        .filter_map(|(position, must_exist, place)| {
-            let (start, end) = (offsets.of(*place.start()), offsets.of(*place.end()));
-            if let Some(at) = position.filter(|_| end - start <= PARAM_TYPE_MAX_BYTES) {
-                user_types.push((at, text[start..end].trim().into()));
-            }
-            // The line break ends a `--` comment that may follow the type.
-            must_exist.then(|| format!("NULL::{}\nIS NULL", &text[start..end]))
-        });
+    let casts = named_types.into_iter().map(|(start, end)| {
+        let (start, end) = (offsets.of(start), offsets.of(end));
+        // The line break ends a `--` comment that may follow the type.
+        format!("NULL::{}\nIS NULL", &text[start..end])
+    });
     let casts: Vec<String> = casts.collect();
     let types_query = (!casts.is_empty()).then(|| format!("VALUES ({})", casts.join("), (")));
     Ok(PrepareStatement {

@@ -320,6 +320,13 @@ fn values(array: &ArrayRef, field: &Field) -> Result<Vec<Value>> {
 /// array, which the parser limits.
 fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> Result<()> {
     match (field.data_type(), array.data_type()) {
+        _ if mixed_rows::is_renamed(field) => {
+            return refuse!(
+                Unsupported,
+                "not supported: converting rows to JSON whose fields have different names; give \
+                 these fields the same names"
+            );
+        }
         _ if array.is_null(row) => out.push_str("null"),
         _ if lists::element_of(field).is_some_and(|of| of.innermost() == DataType::Json) => {
             let values = convert::to_values(&array.slice(row, 1), lists::data_type(field))?;

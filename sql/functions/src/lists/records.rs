@@ -15,6 +15,7 @@ use sql_catalog::work;
 use types::SqlState;
 use types::value::Value;
 
+use super::mixed_rows;
 use crate::bounded;
 use crate::errors::external;
 use crate::function_named;
@@ -78,6 +79,9 @@ pub(super) fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option
         return Ok(None);
     }
     match (field.data_type(), array.data_type()) {
+        (ArrowType::Struct(fields), _) if fields.iter().any(|of| mixed_rows::is_reordered(of)) => {
+            Err(mixed_rows::reordered())
+        }
         (ArrowType::Struct(fields), ArrowType::Struct(_)) => {
             let columns = array.as_struct().columns();
             let mut out = String::from("(");

@@ -23,6 +23,7 @@ use datafusion::logical_expr::{
 };
 use sql_functions::aggregates::intervals;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::lists::mixed_rows::without_blanks;
 use sql_functions::refuse;
 use sql_functions::values::composites::{has_plain_equality, has_row_type};
 use sql_functions::values::lists;
@@ -67,6 +68,9 @@ fn key(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
 
 /// Same as [`key`], but returns `None` for intervals.
 fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    if let Some(rows) = without_blanks(expr, schema) {
+        return Ok(key_of_text(&rows, schema)?.or(Some(rows)));
+    }
     let expr = expr.clone().unalias();
     if is_json(&expr, schema) {
         return json_key(expr).map(Some);
@@ -122,6 +126,12 @@ fn replace(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
         *expr = key;
     }
     Ok(is_found)
+}
+
+/// Replaces rows with the result of [`without_blanks`]. Returns false if there is none.
+fn remove_blanks(expr: &mut Expr, schema: &DFSchema) -> bool {
+    let rows = without_blanks(expr, schema);
+    rows.map(|rows| *expr = rows).is_some()
 }
 
 /// Replaces `-0` by 0 in the values of an expression. Returns false unless they are floats.
@@ -254,6 +264,7 @@ fn join(mut join: Join) -> Result<Transformed<LogicalPlan>> {
     let mut is_changed = false;
     for (left, right) in &mut join.on {
         let (of_left, of_right) = (join.left.schema(), join.right.schema());
+        is_changed |= remove_blanks(left, of_left) | remove_blanks(right, of_right);
         if let Some(keys) = numerics::pair((left, of_left), (right, of_right))? {
             (*left, *right) = keys;
             is_changed = true;
@@ -309,8 +320,9 @@ fn expressions(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let has_key = |rows: &Expr| matches!(key(rows, schema), Ok(Some(_)));
     if let Expr::AggregateFunction(call) = &expr
-        && let Some(list) = distinct_lists::replaced(call, schema)
+        && let Some(list) = distinct_lists::replaced(call, schema, has_key)
     {
         return Ok(Transformed::yes(Expr::AggregateFunction(list)));
     }
@@ -428,6 +440,11 @@ fn sought(expr: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result
     let operands = rows::values(expr, columns.len());
     for (operand, column) in operands.iter_mut().zip(&mut columns) {
         let name = column.qualified_name();
+        is_changed |= remove_blanks(operand, schema);
+        if remove_blanks(column, &inner) {
+            *column = std::mem::take(column).alias_qualified(name.0.clone(), &name.1);
+            is_changed = true;
+        }
         if let Some(keys) = numerics::pair((operand, schema), (column, &inner))? {
             *operand = keys.0;
             *column = keys.1.alias_qualified(name.0, name.1);

@@ -137,6 +137,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, binary_expr, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::lists::mixed_rows::without_blanks;
 use sql_functions::numbers::arithmetic;
 use sql_functions::values::composites::has_row_type;
 use sql_functions::values::numerics::is_numeric;
@@ -210,67 +211,69 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
     records::check_passed(&expr, schema)?;
     let mut expr = whole_literals::typed(parameters::typed(expr, schema)?)?;
     slots::alone(&mut expr);
-    expr.transform_up(|expr| match slots::settle(expr, schema) {
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-            rewrite_binary(*left, op, *right, schema)
-        }
-        Expr::Negative(inner) => rewrite_negative(*inner, schema),
-        Expr::Not(inner) => {
-            comparable::check_condition("NOT", &inner, schema)?;
-            Ok(Transformed::no(Expr::Not(inner)))
-        }
-        Expr::InList(list) => rewrite_list(list, schema).map(Transformed::yes),
-        Expr::Between(between) => rewrite_between(between, schema).map(Transformed::yes),
-        Expr::Like(like) => rewrite_like(like, schema).map(Transformed::yes),
-        Expr::Case(case) => {
-            let case = Expr::Case(rewrite_case(case, schema)?);
-            let case = kept_types::typed(case, schema);
-            Ok(Transformed::yes(chars::typed(case, schema)))
-        }
-        Expr::InSubquery(mut is_in) => {
-            members::typed(&mut is_in.expr, "=", &mut is_in.subquery, schema)?;
-            Ok(Transformed::yes(Expr::InSubquery(is_in)))
-        }
-        Expr::SetComparison(mut any) => {
-            members::typed(
-                &mut any.expr,
-                &any.op.to_string(),
-                &mut any.subquery,
-                schema,
-            )?;
-            Ok(Transformed::yes(Expr::SetComparison(any)))
-        }
-        Expr::ScalarFunction(ScalarFunction { func, mut args })
-            if [NAMED_CAST, float_results::FLOAT_RESULT].contains(&func.name()) =>
-        {
-            Ok(Transformed::yes(args.swap_remove(0)))
-        }
-        Expr::ScalarFunction(call) => rewrite_call(call, schema, compile).map(Transformed::yes),
-        Expr::WindowFunction(call) => {
-            let call = rewrite_window(*call, schema)?;
-            Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
-        }
-        expr @ Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
-        Expr::AggregateFunction(call) => {
-            let call = rewrite_aggregate(call, schema)?;
-            Ok(Transformed::yes(Expr::AggregateFunction(call)))
-        }
-        expr @ (Expr::IsNull(_) | Expr::IsNotNull(_)) => {
-            Ok(composite_syntax::null_test(expr, schema))
-        }
-        Expr::Cast(Cast { expr, field }) if has_row_type(field.data_type()) => {
-            composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
-        }
-        Expr::Cast(Cast { expr, field }) => {
-            // `type_names` gives TEXT a name, which only the planner needs.
-            let field = Arc::new(Arc::unwrap_or_clone(field).with_name(""));
-            domains::cast(*expr, &field, schema, compile).map(Transformed::yes)
-        }
-        Expr::TryCast(TryCast { expr, field }) => {
-            conversion::conversion(*expr, &field, true, schema).map(Transformed::yes)
-        }
-        other => Ok(Transformed::no(other)),
-    })
+    expr.transform_up(
+        |expr| match rows::without_blanks(slots::settle(expr, schema), schema) {
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+                rewrite_binary(*left, op, *right, schema)
+            }
+            Expr::Negative(inner) => rewrite_negative(*inner, schema),
+            Expr::Not(inner) => {
+                comparable::check_condition("NOT", &inner, schema)?;
+                Ok(Transformed::no(Expr::Not(inner)))
+            }
+            Expr::InList(list) => rewrite_list(list, schema).map(Transformed::yes),
+            Expr::Between(between) => rewrite_between(between, schema).map(Transformed::yes),
+            Expr::Like(like) => rewrite_like(like, schema).map(Transformed::yes),
+            Expr::Case(case) => {
+                let case = Expr::Case(rewrite_case(case, schema)?);
+                let case = kept_types::typed(case, schema);
+                Ok(Transformed::yes(chars::typed(case, schema)))
+            }
+            Expr::InSubquery(mut is_in) => {
+                members::typed(&mut is_in.expr, "=", &mut is_in.subquery, schema)?;
+                Ok(Transformed::yes(Expr::InSubquery(is_in)))
+            }
+            Expr::SetComparison(mut any) => {
+                members::typed(
+                    &mut any.expr,
+                    &any.op.to_string(),
+                    &mut any.subquery,
+                    schema,
+                )?;
+                Ok(Transformed::yes(Expr::SetComparison(any)))
+            }
+            Expr::ScalarFunction(ScalarFunction { func, mut args })
+                if [NAMED_CAST, float_results::FLOAT_RESULT].contains(&func.name()) =>
+            {
+                Ok(Transformed::yes(args.swap_remove(0)))
+            }
+            Expr::ScalarFunction(call) => rewrite_call(call, schema, compile).map(Transformed::yes),
+            Expr::WindowFunction(call) => {
+                let call = rewrite_window(*call, schema)?;
+                Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
+            }
+            expr @ Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
+            Expr::AggregateFunction(call) => {
+                let call = rewrite_aggregate(call, schema)?;
+                Ok(Transformed::yes(Expr::AggregateFunction(call)))
+            }
+            expr @ (Expr::IsNull(_) | Expr::IsNotNull(_)) => {
+                Ok(composite_syntax::null_test(expr, schema))
+            }
+            Expr::Cast(Cast { expr, field }) if has_row_type(field.data_type()) => {
+                composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
+            }
+            Expr::Cast(Cast { expr, field }) => {
+                // `type_names` gives TEXT a name, which only the planner needs.
+                let field = Arc::new(Arc::unwrap_or_clone(field).with_name(""));
+                domains::cast(*expr, &field, schema, compile).map(Transformed::yes)
+            }
+            Expr::TryCast(TryCast { expr, field }) => {
+                conversion::conversion(*expr, &field, true, schema).map(Transformed::yes)
+            }
+            other => Ok(Transformed::no(other)),
+        },
+    )
 }
 
 fn rewrite_call(call: ScalarFunction, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr> {
@@ -286,6 +289,9 @@ fn rewrite_call(call: ScalarFunction, schema: &DFSchema, compile: Compile<'_>) -
     }
     if let Some(compared) = json_syntax::compared(&call, schema)? {
         return Ok(compared);
+    }
+    if let Some(row) = rows::nullif(&call, schema)? {
+        return Ok(row);
     }
     let mut call = comparable::check_arguments(call, schema)?;
     call.func = postgres::replace(lenient::strict(call.func));
@@ -425,6 +431,7 @@ fn rewrite_binary(
 }
 
 fn rewrite_comparison(left: Expr, op: Operator, right: Expr, schema: &DFSchema) -> Result<Expr> {
+    let [left, right] = [left, right].map(|of| without_blanks(&of, schema).unwrap_or(of));
     if let Some(compared) = arrays::comparison(&left, op, &right, schema)? {
         return Ok(compared);
     }

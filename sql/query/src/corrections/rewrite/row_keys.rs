@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
+use sql_functions::lists::mixed_rows;
 use sql_functions::refuse;
 use sql_functions::values::composites::has_row_type;
 use sql_functions::values::numerics::is_numeric;
@@ -28,6 +29,7 @@ use super::{arrays, comparable, json_syntax, operands, rows, table_rows};
 /// # Errors
 /// If values of this type cannot be sorted.
 pub fn sort_key(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let expr = mixed_rows::without_blanks(&expr, schema).unwrap_or(expr);
     let Some(fields) = fields(&expr, schema) else {
         let expr = arrays::sort_key(expr, schema)?;
         let expr = operands::without_negative_zero(expr, schema);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use datafusion::arrow::array::StructArray;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Fields};
 use datafusion::common::{DFSchema, Result, internal_err, not_impl_err};
-use datafusion::logical_expr::expr::{Cast, ScalarFunction};
+use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
@@ -119,6 +119,49 @@ pub fn of_one_type(what: &str, mut rows: Vec<Expr>, schema: &DFSchema) -> Result
         }
     }
     Ok(rows)
+}
+
+/// Applies [`mixed_rows::without_blanks`] to the values that an expression compares.
+pub fn without_blanks(mut expr: Expr, schema: &DFSchema) -> Expr {
+    let values: Vec<&mut Expr> = match &mut expr {
+        Expr::InList(list) => list.list.iter_mut().chain([&mut *list.expr]).collect(),
+        Expr::Between(range) => vec![&mut range.expr, &mut range.low, &mut range.high],
+        Expr::Case(Case {
+            expr: Some(value),
+            when_then_expr,
+            ..
+        }) => {
+            let whens = when_then_expr.iter_mut().map(|(when, _)| &mut **when);
+            whens.chain([&mut **value]).collect()
+        }
+        _ => return expr,
+    };
+    for value in values {
+        if let Some(rows) = mixed_rows::without_blanks(value, schema) {
+            *value = rows;
+        }
+    }
+    expr
+}
+
+/// Returns `nullif` as a CASE if it compares rows with a field that is a CHAR(n) in only some.
+///
+/// # Errors
+/// Those of the comparison.
+pub fn nullif(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr>> {
+    let ("nullif", [row, other]) = (call.func.name(), call.args.as_slice()) else {
+        return Ok(None);
+    };
+    let (Ok(own), Ok(of_other)) = (row.get_type(schema), other.get_type(schema)) else {
+        return Ok(None);
+    };
+    let mut types = mixed_rows::alike(&[&own, &of_other]).into_iter();
+    if !types.any(|of| mixed_rows::unpadded(&of).is_some()) {
+        return Ok(None);
+    }
+    let is_equal = super::rewrite_comparison(row.clone(), Operator::Eq, other.clone(), schema)?;
+    let whens = vec![(Box::new(is_equal.is_not_true()), Box::new(row.clone()))];
+    Ok(Some(Expr::Case(Case::new(None, whens, None))))
 }
 
 /// Does the same as DataFusion's function [`STRUCT`], but keeps the types of some values.

@@ -37,6 +37,7 @@ pub fn of_one_type(node: LogicalPlan) -> Result<LogicalPlan> {
 fn join_of_one_type(mut join: Join) -> Result<Join> {
     let mut sides = [join.left, join.right];
     type_literals(&mut sides)?;
+    unmix_rows(&mut sides)?;
     [join.left, join.right] = sides;
     let what = multisets::name(&join);
     comparable::check_columns(what, join.left.schema(), join.right.schema())?;

@@ -10,8 +10,8 @@ use sql_syntax::names;
 use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, ObjectName,
-    Query, SelectItem, SetExpr, Value, VisitMut,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, GroupByExpr, ObjectName, Query, SelectItem, SetExpr, Value, VisitMut,
 };
 
 pub use super::set_functions::ROW_OF;
@@ -62,6 +62,14 @@ pub fn replace_arguments(function: &mut Function) {
         }
         if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg {
             write_rows(value);
+        }
+    }
+    // With DISTINCT, the keys of ORDER BY must have the same form as the arguments.
+    for clause in &mut list.clauses {
+        if let FunctionArgumentClause::OrderBy(keys) = clause
+            && list.duplicate_treatment == Some(DuplicateTreatment::Distinct)
+        {
+            keys.iter_mut().for_each(|key| write_rows(&mut key.expr));
         }
     }
 }

@@ -290,8 +290,12 @@ fn rewrite_call(call: ScalarFunction, schema: &DFSchema, compile: Compile<'_>) -
     if let Some(compared) = json_syntax::compared(&call, schema)? {
         return Ok(compared);
     }
-    if let Some(row) = rows::nullif(&call, schema)? {
-        return Ok(row);
+    if let ("nullif", [row, other]) = (call.func.name(), call.args.as_slice())
+        && rows::have_blanks(row, other, schema)
+    {
+        let is_equal = rewrite_comparison(row.clone(), Operator::Eq, other.clone(), schema)?;
+        let whens = vec![(Box::new(is_equal.is_not_true()), Box::new(row.clone()))];
+        return Ok(Expr::Case(Case::new(None, whens, None)));
     }
     let mut call = comparable::check_arguments(call, schema)?;
     call.func = postgres::replace(lenient::strict(call.func));

@@ -8,8 +8,8 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Field
 use datafusion::common::{DFSchema, Result, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::{Case, Cast, ScalarFunction};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
@@ -144,24 +144,13 @@ pub fn without_blanks(mut expr: Expr, schema: &DFSchema) -> Expr {
     expr
 }
 
-/// Returns `nullif` as a CASE if it compares rows with a field that is a CHAR(n) in only some.
-///
-/// # Errors
-/// Those of the comparison.
-pub fn nullif(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr>> {
-    let ("nullif", [row, other]) = (call.func.name(), call.args.as_slice()) else {
-        return Ok(None);
+/// Returns true if a field is a CHAR(n) in only some rows of two values.
+pub fn have_blanks(row: &Expr, other: &Expr, schema: &DFSchema) -> bool {
+    let (Ok(own), Ok(other)) = (row.get_type(schema), other.get_type(schema)) else {
+        return false;
     };
-    let (Ok(own), Ok(of_other)) = (row.get_type(schema), other.get_type(schema)) else {
-        return Ok(None);
-    };
-    let mut types = mixed_rows::alike(&[&own, &of_other]).into_iter();
-    if !types.any(|of| mixed_rows::unpadded(&of).is_some()) {
-        return Ok(None);
-    }
-    let is_equal = super::rewrite_comparison(row.clone(), Operator::Eq, other.clone(), schema)?;
-    let whens = vec![(Box::new(is_equal.is_not_true()), Box::new(row.clone()))];
-    Ok(Some(Expr::Case(Case::new(None, whens, None))))
+    let mut types = mixed_rows::alike(&[&own, &other]).into_iter();
+    types.any(|of| mixed_rows::unpadded(&of).is_some())
 }
 
 /// Does the same as DataFusion's function [`STRUCT`], but keeps the types of some values.

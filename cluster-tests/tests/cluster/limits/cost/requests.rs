@@ -72,8 +72,10 @@ fn post(path: &str, header: (&'static str, &str), body: impl Into<Vec<u8>>) -> R
     }
 }
 
+/// Returns a request with the longest deadline. A statement that times out finishes its step of
+/// planning after the response, and its memory would count for the next request.
 fn sql(body: String) -> Request {
-    post("sql", ("Accept", "application/json"), body)
+    post("sql", ("Duet-Timeout-Ms", "600000"), body)
 }
 
 fn upload(form: Vec<u8>) -> Request {

@@ -6,6 +6,7 @@ With arguments, it runs only the tests whose names contain one of them, and prin
 import asyncio
 import os
 import re
+import socket
 import subprocess
 import sys
 import tarfile
@@ -91,6 +92,18 @@ def expected_failures():
     return [tuple(line.split(" ", 1)) for line in lines if line and not line.startswith("#")]
 
 
+def limit_send_buffer(test):
+    """Makes the connection of a test wait for the server after about 128 KiB."""
+    set_up = test.setUp
+
+    def set_up_with_limit():
+        set_up()
+        of_test = test.con._transport.get_extra_info("socket")
+        of_test.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 * 1024)
+
+    test.setUp = set_up_with_limit
+
+
 def chosen(directory, skipped):
     """Returns the tests to run."""
     tests = list(of_server(unittest.defaultTestLoader.discover(directory)))
@@ -98,6 +111,9 @@ def chosen(directory, skipped):
     samples[:] = [of for of in samples if of[0] not in LACKING_TYPES + RENAMED_TYPES]
     # A busy machine needs longer to cancel a statement, but far less than its sleep of 10 s.
     sys.modules["test_timeout"].MAX_RUNTIME = 5
+    # This test expects an error before it has sent 4 MiB, which the kernel could take at once.
+    [early] = [test for test in tests if test.id().endswith("server_failure_during_writes")]
+    limit_send_buffer(early)
     # This class leaves so many sleeping statements behind that later ones would wait for a thread.
     tests.sort(key=lambda test: type(test).__name__ == "TestCloseTimeoutPendingCancel")
     named = [test for test in tests if any(part in test.id() for part in sys.argv[1:] or [""])]

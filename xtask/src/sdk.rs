@@ -81,6 +81,9 @@ fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
     let files = [
         ".",
         "../cluster-tests/drivers/agents",
+        "../cluster-tests/drivers/asyncpg/json_values.py",
+        "../cluster-tests/drivers/asyncpg/suite.py",
+        "../cluster-tests/drivers/psycopg/steps.py",
         "../cluster-tests/drivers/search",
         "../xtask/bench/workers",
         "../examples/chat/python",

@@ -55,7 +55,8 @@ STATEMENTS = [
     ("SELECT doc, bin FROM made", (), ([1], "[1]")),
     ("SELECT * FROM json_to_record($1) t (a json, b jsonb)", ({"a": 1, "b": 2},), (1, "2")),
     ("SELECT * FROM json_to_recordset($1) t (a json[])", ([DOC],), ([1],)),
-    ("SELECT doc, bin FROM json_populate_record(NULL::docs, $1)", ({"doc": 1, "bin": 2},), (1, "2")),
+    ("SELECT doc, bin FROM json_populate_record(NULL::docs, $1)", ({"doc": 1, "bin": 2},),
+     (1, "2")),
     ("SELECT doc, bin FROM docs UNION ALL SELECT '1', '1' WHERE false", (), (DOC, BIN)),
     ("SELECT * FROM json_each($1), jsonb_array_elements($2) e", (DOC, "[2]"), ("a", [1], "2")),
     ("SELECT json_array_elements(doc -> 'a'), unnest(list) FROM docs", (), (1, DOC)),
@@ -69,7 +70,8 @@ STATEMENTS = [
      ((KEY, (DOC, BIN, KEY)), [(DOC, KEY)])),
     ("SELECT array_agg((id, k)) FROM docs, (SELECT $1::uuid AS k) s", (KEY,), ([(1, KEY)],)),
     ("SELECT (r).f2 FROM (SELECT ($1::uuid, ('x', 1)) AS r) s", (KEY,), (("x", 1),)),
-    ("SELECT (1, $1::uuid) FROM docs WHERE id = 0 UNION ALL SELECT (1, 'x'::text)", (KEY,), ((1, "x"),)),
+    ("SELECT (1, $1::uuid) FROM docs WHERE id = 0 UNION ALL SELECT (1, 'x'::text)", (KEY,),
+     ((1, "x"),)),
 ]  # fmt: skip
 
 
@@ -84,7 +86,8 @@ async def connect(host, port, setting):
 
 async def main():
     # A follower gets the types of writes and of transactions from the leader.
-    for host, port in zip(os.environ["PGHOST"].split(","), os.environ["PGPORT"].split(",")):
+    hosts, ports = os.environ["PGHOST"].split(","), os.environ["PGPORT"].split(",")
+    for host, port in zip(hosts, ports, strict=True):
         connection = await connect(host, port, "all")
         await connection.execute(SCHEMA)
         for statement, parameters, expected in STATEMENTS:

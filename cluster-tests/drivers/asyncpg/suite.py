@@ -24,9 +24,10 @@ for variable in ("PGHOST", "PGPORT"):
 # Some tests would wait for ever for a message that does not come. This is in seconds.
 _testbase.TestCaseMeta.TEST_TIMEOUT = 30
 # `test_standard_codecs` ends at the first type that Duet lacks, so it would skip the later ones.
-LACKING_TYPES = """
-    txid_snapshot pg_snapshot xid8 varbit path point box line lseg polygon circle tid
-""".split()
+LACKING_TYPES = [
+    "txid_snapshot", "pg_snapshot", "xid8", "varbit", "tid",
+    "path", "point", "box", "line", "lseg", "polygon", "circle",
+]  # fmt: skip
 # It also ends where a cast has the right values, but a type with another name: `text` or `int8[]`.
 RENAMED_TYPES = ['"char"', "jsonpath", "oid[]"]
 
@@ -48,9 +49,10 @@ def of_server(tests):
             yield from of_server(test)
         elif isinstance(test, unittest.loader._FailedTest):
             raise SystemExit(f"cannot load {test.id()}")
+        elif isinstance(test, _testbase.HotStandbyTestCase):
+            continue
         elif isinstance(test, _testbase.ClusterTestCase):
-            if not isinstance(test, _testbase.HotStandbyTestCase):
-                yield test
+            yield test
 
 
 async def execute(statements):
@@ -140,7 +142,9 @@ def main():
         print("no longer fails:", name, error)
     ran, failed = result.testsRun - len(result.skipped), len({name for name, _ in result.found})
     print(f"{ran - failed} of {ran} tests pass")
-    assert ran > 0 and not new and not (gone and not sys.argv[1:])
+    assert ran > 0
+    assert not new
+    assert not gone or sys.argv[1:]
 
 
 main()

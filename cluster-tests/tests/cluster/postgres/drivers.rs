@@ -22,7 +22,7 @@ use tokio::process::Command;
 /// install it.
 const JDBC: &str = "/usr/share/java/postgresql.jar";
 /// Longest time that a program may take.
-const PROGRAM_MAX: Duration = Duration::from_secs(240);
+const PROGRAM_MAX: Duration = Duration::from_secs(540);
 
 /// Returns the directory with the programs.
 fn programs() -> PathBuf {

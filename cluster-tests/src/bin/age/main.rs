@@ -51,7 +51,6 @@ async fn start(history: &History) -> Cluster {
     let log_bytes = (history.text_bytes() / 8).clamp(MIB, 256 * MIB).to_string();
     let env = [
         ("DUET_CACHE_BYTES", cache_bytes.as_str()),
-        ("DUET_SNAPSHOT_LOG_BYTES", &log_bytes),
         ("DUET_LOG_KEEP_BYTES", &log_bytes),
         ("DUET_FILE_SWEEP_SECONDS", "15"),
     ];

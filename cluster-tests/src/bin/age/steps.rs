@@ -30,7 +30,15 @@ impl Steps {
         let log = self.history.text_bytes() + self.history.rows() * 2 * KIB;
         // The log is read for two followers, and for apply on three nodes.
         let budget = Budget { read: 5 * log, log };
-        let work = self.history.write(&self.root);
+        let work = async {
+            self.history.write(&self.root).await;
+            // A snapshot reads the new files of the state. After this one, the log is short, and
+            // the next is not due in a step whose budget has no room for it.
+            for node in 0..cluster.nodes().len() {
+                let taken = self.root.pinned_to(node).snapshot().await;
+                taken.expect("a node takes a snapshot");
+            }
+        };
         self.meter.step("fill", budget, work).await;
         let metrics = cluster.metrics(0).await;
         self.state_bytes = metrics.get("duet_storage_table_bytes{database=\"state\"}") as u64;
@@ -175,7 +183,7 @@ impl Steps {
     }
 
     /// Returns the budget for reading the state and the files so many times. The state gets half as
-    /// much again, because its newest rows were still in memory when it was measured.
+    /// much again, because later steps add an index and rows to it.
     fn passes(&self, of_state: f64, of_files: f64) -> Budget {
         let state = 1.5 * of_state * self.state_bytes as f64;
         let read = (state + of_files * self.history.file_bytes() as f64) as u64;

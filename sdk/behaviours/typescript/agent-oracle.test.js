@@ -78,6 +78,11 @@ const SETTINGS = {
 };
 /** These also wait for approvals, so that each turn has a run of its own. */
 const WAITING = Object.keys(SETTINGS).filter((name) => /lasting|step/.test(name));
+const CASES = [
+  ...Object.keys(SETTINGS).map((name) => [name]),
+  ...WAITING.map((name) => [name, true]),
+];
+const SAMPLE = [["earlier steps"], ["providers"], ["output"], ["a lasting toolsContext", true]];
 
 const requestsOf = ({ doStreamCalls }) =>
   JSON.parse(JSON.stringify(doStreamCalls.map((it) => ({ ...it, abortSignal: undefined }))));
@@ -86,12 +91,7 @@ describe("the AI SDK as the oracle", { timeout: 120_000 }, () => {
   test("an_agent_does_what_its_library_does", async (t) => {
     const warnings = t.mock.method(console, "warn", () => undefined);
     const { alice, send, run, approve } = await chat({ tools, instructions: "Help." });
-    const waiting = process.env.DUET_TEST_FULL ? WAITING : ["a lasting toolsContext"];
-    const cases = [
-      ...Object.keys(SETTINGS).map((name) => [name]),
-      ...waiting.map((name) => [name, true]),
-    ];
-    for (const [name, waits] of cases) {
+    for (const [name, waits] of process.env.DUET_TEST_FULL ? CASES : SAMPLE) {
       const [settings, plain, model] = [SETTINGS[name], mock(reply), mock(reply)];
       const common = { tools, instructions: "Help.", prompt: "Go", stopWhen: isStepCount(10) };
       const steps = await streamText({ ...common, ...settings, model: plain }).steps;

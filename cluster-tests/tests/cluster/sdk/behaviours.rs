@@ -6,11 +6,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
+use cluster_tests::size;
+
 use super::suite::{self, Part, in_parts};
 use super::{node_with, pytest_with};
 
 const LIST: &str = include_str!("../../../../sdk/behaviours/list.txt");
 const SDKS: [&str; 3] = ["python", "typescript", "rust"];
+const AGENT_FAULTS: &str = "an_agent_survives_each_fault_at_each_point";
 
 /// Returns the behaviours that the list has for an SDK.
 fn listed(sdk: &str) -> BTreeSet<&'static str> {
@@ -43,12 +46,25 @@ fn python_and_typescript_have_a_test_of_each() {
     }
 }
 
+/// Returns the files that a part runs. Of those that stop nodes, the gate runs only the sample of
+/// an agent's faults.
+fn files_of(part: Part, sdk: &str) -> Vec<PathBuf> {
+    let all = part.files(&format!("sdk/behaviours/{sdk}"));
+    if part != Part::Faults {
+        return all;
+    }
+    let mut sample = all.clone();
+    sample.retain(|file| named_in(sdk, std::slice::from_ref(file)).contains(AGENT_FAULTS));
+    assert!(!sample.is_empty(), "{sdk} lacks {AGENT_FAULTS}");
+    size::by_tier(sample, all)
+}
+
 in_parts!(python);
 in_parts!(typescript);
 
 async fn python(part: Part) {
     let report = tempfile::NamedTempFile::new().unwrap();
-    let files = part.files("sdk/behaviours/python");
+    let files = files_of(part, "python");
     let mut tests = pytest_with(&files);
     tests.arg("--junit-xml").arg(report.path());
     part.run(tests).await;
@@ -59,7 +75,7 @@ async fn python(part: Part) {
 
 async fn typescript(part: Part) {
     let report = tempfile::NamedTempFile::new().unwrap();
-    let files = part.files("sdk/behaviours/typescript");
+    let files = files_of(part, "typescript");
     let destination = format!("--test-reporter-destination={}", report.path().display());
     let options = ["--test-reporter=junit", &destination];
     part.run(node_with(&files, &options)).await;

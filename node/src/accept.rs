@@ -15,7 +15,7 @@ use service::capacity::reserve::{ReservedConnection, limit_for};
 use tokio::net::{TcpListener, TcpStream};
 use types::schema::Role;
 
-use crate::limits::{ACCEPT_PAUSE_MS, FILES_ADVISED, FILES_RESERVED};
+use crate::limits::{ACCEPT_PAUSE_MS, FILES_ADVISED, FILES_RESERVED, LISTEN_BACKLOG};
 
 /// Pause after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(ACCEPT_PAUSE_MS);
@@ -23,6 +23,9 @@ const PAUSE: Duration = Duration::from_millis(ACCEPT_PAUSE_MS);
 /// for clients that receive a backup, which have the longest pauses.
 #[cfg(target_os = "linux")]
 const STALL_MAX: Duration = Duration::from_millis(types::limits::BACKUP_STALL_MAX_MS);
+/// Time for which a listener that closes waits for the TCP handshakes that have begun.
+#[cfg(target_os = "linux")]
+const HANDSHAKE: Duration = Duration::from_millis(100);
 
 /// Raises this process's limit of file descriptors as far as the system allows. Systems often start
 /// programs with a low limit and let them raise it.
@@ -81,6 +84,54 @@ fn limit_stalls(stream: &TcpStream) {
 /// The option TCP_USER_TIMEOUT exists only on Linux.
 #[cfg(not(target_os = "linux"))]
 fn limit_stalls(_: &TcpStream) {}
+
+/// Closes a listener, so that the system refuses new connections. Returns those that were waiting
+/// to be accepted, because their clients may have sent a request already.
+pub async fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
+    finish_handshakes(&listener).await;
+    let mut last = Vec::new();
+    let Ok(listener) = listener.into_std() else {
+        return last;
+    };
+    while last.len() < LISTEN_BACKLOG as usize
+        && let Ok((connection, peer)) = listener.accept()
+    {
+        let taken = connection.set_nonblocking(true);
+        if let Ok(connection) = taken.and_then(|()| TcpStream::from_std(connection)) {
+            disable_nagle(&connection);
+            last.push((connection, peer));
+        }
+    }
+    last
+}
+
+/// Lets no further TCP handshake begin, and waits for those that have begun. The system resets a
+/// connection that is established after the last `accept`, and its client cannot tell whether its
+/// request was executed. A client whose SYN is dropped sends it again, and is then refused.
+#[cfg(target_os = "linux")]
+async fn finish_handshakes(listener: &TcpListener) {
+    use socket2::{SockFilter, SockRef};
+    const SYN: u32 = 0x02;
+    const DROP_SYN: [SockFilter; 4] = [
+        // Load the byte of the TCP header that has the flags.
+        SockFilter::new(0x30, 0, 0, 13),
+        // Skip the next instruction unless SYN is set.
+        SockFilter::new(0x45, 0, 1, SYN),
+        // Drop the packet.
+        SockFilter::new(0x06, 0, 0, 0),
+        // Keep all of the packet.
+        SockFilter::new(0x06, 0, 0, u32::MAX),
+    ];
+    match SockRef::from(listener).attach_filter(&DROP_SYN) {
+        // sleep: the system does not report handshakes that have begun
+        Ok(()) => tokio::time::sleep(HANDSHAKE).await,
+        Err(error) => tracing::debug!(%error, "cannot filter the packets of a listener"),
+    }
+}
+
+/// Socket filters exist only on Linux.
+#[cfg(not(target_os = "linux"))]
+async fn finish_handshakes(_: &TcpListener) {}
 
 /// Returns the number of further connections that the file descriptor limit allows.
 pub fn files_left(connection: &TcpStream) -> usize {

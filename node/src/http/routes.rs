@@ -7,8 +7,7 @@ use axum::Router;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{ConnectInfo, Path, Query, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, Version, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, get, on, post};
 use service::requests::operation::{
@@ -18,7 +17,7 @@ use service::requests::operations;
 use types::{Error, ErrorCode};
 use wire::paths;
 
-use super::call::{Incoming, closing};
+use super::call::Incoming;
 use super::cors::Origins;
 use super::front::{Content, Front};
 use crate::metrics;
@@ -67,7 +66,6 @@ pub fn router(front: Front, origins: Origins) -> Router {
         .merge(super::console::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_method)
-        .layer(from_fn_with_state(front.clone(), close_while_stopping))
         .layer(origins.layer(move || members.member_origins()))
         .with_state(front)
 }
@@ -101,23 +99,6 @@ fn add(
         BodyFrom::Query(read) => on(method, with_query(operation, read)),
     };
     route(routes, path, handler)
-}
-
-/// Closes HTTP/1.1 connections after their current response while the node stops. Otherwise a
-/// client could send its next request on a connection that is just being closed. HTTP/2 avoids this
-/// with GOAWAY frames.
-async fn close_while_stopping(
-    State(front): State<Front>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let one_after_the_other = request.version() < Version::HTTP_2;
-    let response = next.run(request).await;
-    if one_after_the_other && front.is_stopping() {
-        closing(response)
-    } else {
-        response
-    }
 }
 
 /// The client's address.

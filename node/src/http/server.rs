@@ -27,11 +27,12 @@ use service::capacity::share::{self, Share, Shares, Turns};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use types::limits::FIRST_REQUEST_MAX_MS;
 
+use super::call::closing;
 use super::proxies::TrustedProxies;
 use crate::accept;
 use crate::limits;
@@ -115,7 +116,7 @@ impl Default for ClientLimits {
 }
 
 /// The steps in which a server stops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     /// The server accepts connections.
     Open,
@@ -129,10 +130,12 @@ enum Phase {
 ///
 /// It stops in two steps. If an HTTP/1.1 connection is closed while its client sends a request, the
 /// client does not know whether the request was executed. The server therefore first refuses new
-/// connections, and the router closes each existing one after its next response. Then the server
+/// connections, and from then on closes each existing one after its next response. Then it
 /// closes the remaining connections. HTTP/2 connections are closed in the first step already,
 /// because HTTP/2 tells the client which requests were accepted.
 pub struct Serving {
+    /// Dropping it closes the listener.
+    listening: oneshot::Sender<Infallible>,
     phase: watch::Sender<Phase>,
     task: JoinHandle<()>,
 }
@@ -164,14 +167,19 @@ impl Serving {
             phase: phase.subscribe(),
             open,
         };
-        let task = tokio::spawn(serve(listener, connections, all_ended));
-        Serving { phase, task }
+        let (listening, stop) = oneshot::channel();
+        let task = tokio::spawn(serve(listener, connections, stop, phase.clone(), all_ended));
+        Serving {
+            listening,
+            phase,
+            task,
+        }
     }
 
     /// Stops the server. Accepts no new connections, and gives clients up to `linger` to finish
     /// with their existing ones. Then waits up to `timeout` for requests in flight.
     pub async fn end(mut self, linger: Duration, timeout: Duration) {
-        self.phase.send_replace(Phase::Lingering);
+        drop(self.listening);
         let mut ended = tokio::time::timeout(linger, &mut self.task).await;
         if ended.is_err() {
             self.phase.send_replace(Phase::Closing);
@@ -198,14 +206,14 @@ async fn after(phase: &mut watch::Receiver<Phase>, known: Phase) -> Phase {
     next.map_or(Phase::Closing, |phase| *phase)
 }
 
-/// Accepts and serves connections until the phase changes. Returns when the last connection has
-/// ended.
+/// Accepts and serves connections until `stop`. Returns when the last connection has ended.
 async fn serve(
     listener: TcpListener,
     connections: Connections,
+    mut stop: oneshot::Receiver<Infallible>,
+    phase: watch::Sender<Phase>,
     mut all_ended: mpsc::Receiver<Infallible>,
 ) {
-    let mut phase = connections.phase.clone();
     let take = |(stream, peer): (TcpStream, SocketAddr)| {
         // The connections of a proxy belong to many clients, each with its own limit of requests.
         let left = match connections.proxies.contain(peer.ip()) {
@@ -225,35 +233,17 @@ async fn serve(
     loop {
         let connection = tokio::select! {
             accepted = accept::next_client(&listener, "HTTP") => accepted,
-            () = reached(&mut phase, |phase| *phase != Phase::Open) => break,
+            _ = &mut stop => break,
         };
         take(connection);
     }
-    // Closing the listener makes the system refuse new connections instead of queueing them.
-    close_listener(listener).into_iter().for_each(take);
-    drop(connections);
+    accept::close(listener).await.into_iter().for_each(take);
+    // Clients that lose their connection open a new one, which must be refused by now.
+    phase.send_modify(|phase| *phase = Phase::Lingering.max(*phase));
+    drop((phase, connections));
     // No value is ever sent. The channel closes when the last connection ends.
     let none: Option<Infallible> = all_ended.recv().await;
     debug_assert!(none.is_none());
-}
-
-/// Closes a listener. Returns the connections that were waiting to be accepted, because their
-/// clients may have sent a request already.
-fn close_listener(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
-    let mut last = Vec::new();
-    let Ok(listener) = listener.into_std() else {
-        return last;
-    };
-    while last.len() < limits::LISTEN_BACKLOG as usize
-        && let Ok((connection, peer)) = listener.accept()
-    {
-        let taken = connection.set_nonblocking(true);
-        if let Ok(connection) = taken.and_then(|()| TcpStream::from_std(connection)) {
-            accept::disable_nagle(&connection);
-            last.push((connection, peer));
-        }
-    }
-    last
 }
 
 fn builder(client_limits: ClientLimits) -> auto::Builder<TokioExecutor> {
@@ -354,9 +344,11 @@ impl Connections {
         let service = {
             let (has_request, multiplexed) = (Arc::clone(&has_request), Arc::clone(&multiplexed));
             let (router, proxies) = (TowerToHyperService::new(self.router), self.proxies);
+            let phase = self.phase.clone();
             service_fn(move |request: hyper::Request<Incoming>| {
+                let is_multiplexed = request.version() == Version::HTTP_2;
                 has_request.store(true, Ordering::Relaxed);
-                multiplexed.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
+                multiplexed.store(is_multiplexed, Ordering::Relaxed);
                 let mut request: Request = request.map(Body::new);
                 // Handlers get only this address, so all limits and records use the same one.
                 let client = SocketAddr::new(proxies.client(peer.ip(), request.headers()), 0);
@@ -364,14 +356,22 @@ impl Connections {
                 if request.headers().contains_key(header::UPGRADE) {
                     request.extensions_mut().insert(open.clone());
                 }
-                reserve::on_connection(open.reserved.clone(), router.call(request))
+                let responded = reserve::on_connection(open.reserved.clone(), router.call(request));
+                let phase = phase.clone();
+                async move {
+                    let response = responded.await;
+                    match is_multiplexed || *phase.borrow() == Phase::Open {
+                        true => response,
+                        false => response.map(closing),
+                    }
+                }
             })
         };
         let connection = self
             .builder
             .serve_connection_with_upgrades(TokioIo::new(stream), service);
         tokio::pin!(connection);
-        let (mut phase, mut closing) = (Phase::Open, false);
+        let (mut phase, mut is_closing) = (Phase::Open, false);
         loop {
             tokio::select! {
                 // Serve a request that has already arrived before closing the connection.
@@ -388,10 +388,10 @@ impl Connections {
                         return log_idle_connection(peer);
                     }
                 }
-                next = after(&mut self.phase, phase), if !closing => {
+                next = after(&mut self.phase, phase), if !is_closing => {
                     phase = next;
-                    closing = phase == Phase::Closing || multiplexed.load(Ordering::Relaxed);
-                    if closing {
+                    is_closing = phase == Phase::Closing || multiplexed.load(Ordering::Relaxed);
+                    if is_closing {
                         connection.as_mut().graceful_shutdown();
                     }
                 }
@@ -408,7 +408,6 @@ fn log_idle_connection(peer: SocketAddr) {
 mod tests {
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::sync::oneshot;
 
     use super::*;
     use crate::tls::tests::certificate;
@@ -630,18 +629,18 @@ mod tests {
         let (address, serving) = start(hello(), ClientLimits::default());
         let mut there = TcpStream::connect(address).await.expect("it listens");
         ask(&mut there).await;
-        let (linger, timeout) = (Duration::from_secs(2), Duration::from_secs(10));
-        let ending = tokio::spawn(serving.end(linger, timeout));
+        let ending = tokio::spawn(serving.end(LONG, LONG));
         while TcpStream::connect(address).await.is_ok() {
             tokio::task::yield_now().await;
         }
-        ask(&mut there).await;
-        ending.await.expect("it ends");
-        assert_eq!(
-            there.read(&mut [0]).await.ok(),
-            Some(0),
-            "closed at the end"
+        let request = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n";
+        there.write_all(request).await.expect("it is open");
+        let answer = read_to_end(&mut there).await;
+        assert!(
+            answer.starts_with("HTTP/1.1 200 OK") && answer.contains("connection: close"),
+            "{answer}"
         );
+        ending.await.expect("it ends");
     }
 
     #[tokio::test]
@@ -689,5 +688,37 @@ mod tests {
         ask(&mut waits).await;
         drop(waits);
         ending.await.expect("it ends");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn a_client_that_connects_while_the_server_stops_is_refused_or_served() {
+        let stop_under_load = async || {
+            let (address, serving) = start(hello(), ClientLimits::default());
+            let (served, mut was_served) = mpsc::unbounded_channel();
+            let mut clients = tokio::task::JoinSet::new();
+            for _ in 0..4 {
+                let served = served.clone();
+                clients.spawn_blocking(move || {
+                    use std::io::{Read, Write};
+                    let request = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+                    let connect = || std::net::TcpStream::connect_timeout(&address, SHORT);
+                    while let Ok(mut stream) = connect() {
+                        let mut answer = String::new();
+                        stream.write_all(request).expect("writes");
+                        stream.read_to_string(&mut answer).expect("reads");
+                        assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+                        served.send(()).expect("the test waits");
+                    }
+                });
+            }
+            drop(served);
+            was_served.recv().await;
+            serving.end(LONG, LONG).await;
+            clients.join_all().await;
+        };
+        for _ in 0..50 {
+            stop_under_load().await;
+        }
     }
 }

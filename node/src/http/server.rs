@@ -180,6 +180,10 @@ impl Serving {
     /// with their existing ones. Then waits up to `timeout` for requests in flight.
     pub async fn end(mut self, linger: Duration, timeout: Duration) {
         drop(self.listening);
+        let mut phase = self.phase.subscribe();
+        let refuses = reached(&mut phase, |phase| *phase != Phase::Open);
+        // Only a task that has failed takes this long, which is reported below.
+        drop(tokio::time::timeout(timeout, refuses).await);
         let mut ended = tokio::time::timeout(linger, &mut self.task).await;
         if ended.is_err() {
             self.phase.send_replace(Phase::Closing);

@@ -270,11 +270,24 @@ function newHeaders(fields: Record<string, string>, token: string | undefined): 
   }
 }
 
-function noResponse(url: string, error: Error): Unavailable {
-  // Only Node.js tells whether a connection was made.
-  const cause = error.cause as { code?: string; message?: string } | undefined;
+/** The cause of a failed `fetch` in Node.js, with `errors` if the host has several addresses. */
+interface Cause {
+  code?: string;
+  message?: string;
+  syscall?: string;
+  errors?: Cause[];
+}
+
+/** Only Node.js tells whether a connection was made. */
+function neverConnected({ code = "", syscall, errors }: Cause): boolean {
+  if (errors?.length) return errors.every(neverConnected);
   const notSent = ["ECONNREFUSED", "ENOTFOUND", "UND_ERR_CONNECT_TIMEOUT"];
-  const maybeApplied = !notSent.includes(cause?.code ?? "");
+  return syscall === "connect" || notSent.includes(code);
+}
+
+function noResponse(url: string, error: Error): Unavailable {
+  const cause = error.cause as Cause | undefined;
+  const maybeApplied = !neverConnected(cause ?? {});
   const message = `no response from ${url}: ${cause?.message || cause?.code || error.message}`;
   return new Unavailable(message, "NO_RESPONSE", { retryable: true, maybeApplied, cause: error });
 }

@@ -71,6 +71,14 @@ test("errors have types", async () => {
   await assert.rejects(nowhere.sql("SELECT 1"), { name: "Unavailable", maybeApplied: false });
 });
 
+test("a request has no effect if no address of its host accepts a connection", async (t) => {
+  const errors = ["ETIMEDOUT", "ECONNREFUSED"].map((code) => ({ code, syscall: "connect" }));
+  const cause = Object.assign(new AggregateError(errors), { code: "ETIMEDOUT" });
+  t.mock.method(globalThis, "fetch", () => Promise.reject(new TypeError("failed", { cause })));
+  const client = new Client(URLS);
+  await assert.rejects(client.sql("SELECT 1"), { name: "Unavailable", maybeApplied: false });
+});
+
 test("transactions are atomic, and run again after conflicts", async () => {
   const { root } = await setUp();
   await root.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 0)");

@@ -82,7 +82,8 @@ async def main() -> None:
             )
             await chat_agent(agent, tables=TABLES, summarize=settings.get("summarize", False))(job)
 
-        worker = db.worker("questions", "agent", answer)
+        # The import of a package blocks the event loop, which then extends no lease.
+        worker = db.worker("questions", "agent", answer, lease_seconds=300)
         # The input ends with the test, even if that is killed.
         asyncio.get_running_loop().add_reader(sys.stdin, worker.stop)
         await worker.run()

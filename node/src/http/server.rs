@@ -648,6 +648,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_idle_connection_is_closed_once_it_has_lingered() {
+        let limits = ClientLimits {
+            next_request: LONG,
+            ..ClientLimits::default()
+        };
+        let (address, serving) = start(hello(), limits);
+        let mut idle = TcpStream::connect(address).await.expect("it listens");
+        ask(&mut idle).await;
+        let (started, linger) = (std::time::Instant::now(), 4 * SHORT);
+        let ending = tokio::spawn(serving.end(linger, LONG));
+        assert_eq!(read_to_end(&mut idle).await, "");
+        assert!(started.elapsed() >= linger);
+        ending.await.expect("it ends");
+    }
+
+    #[tokio::test]
     async fn a_server_without_connections_does_not_linger() {
         let (_, serving) = start(hello(), ClientLimits::default());
         let ending = serving.end(LONG, LONG);
@@ -717,12 +733,15 @@ mod tests {
                 });
             }
             drop(served);
-            was_served.recv().await;
+            let had_load = was_served.recv().await.is_some();
             serving.end(LONG, LONG).await;
             clients.join_all().await;
+            had_load
         };
-        for _ in 0..50 {
-            stop_under_load().await;
+        // A stop does not count if all clients gave up connecting before it.
+        let mut stops = 0;
+        while stops < 50 {
+            stops += usize::from(stop_under_load().await);
         }
     }
 }

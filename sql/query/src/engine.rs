@@ -189,6 +189,11 @@ impl QueryEngine {
         &self.catalog
     }
 
+    /// Returns the source of facts that only other crates can find.
+    pub fn facts(&self) -> &dyn SystemFacts {
+        &*self.facts
+    }
+
     /// Runs a query and returns its rows.
     ///
     /// # Errors

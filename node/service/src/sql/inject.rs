@@ -182,6 +182,13 @@ impl SystemFacts for ClusterFacts {
         Ok(Box::new(messages))
     }
 
+    fn author(&self, read: &dyn Read, key: &[u8]) -> storage::Result<String> {
+        match read.get(key)? {
+            Some(stored) => topics::message::decode(key, &stored)?.author(),
+            None => Ok(String::new()),
+        }
+    }
+
     fn started_at(&self) -> WallTimeUs {
         self.started_at
     }

@@ -93,6 +93,11 @@ pub trait SystemFacts: Send + Sync {
         Ok(Box::new(std::iter::empty()))
     }
 
+    /// Returns the user whose purge erases the message under this key. Empty if there is none.
+    fn author(&self, _read: &dyn Read, _key: &[u8]) -> storage::Result<String> {
+        Ok(String::new())
+    }
+
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
 

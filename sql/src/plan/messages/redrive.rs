@@ -6,10 +6,11 @@ use prost::Message;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{corrupt, queues};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::Redrive;
-use storage::keys::{Kind, queues as keys, topics::topic_prefix};
-use storage::{Direction, KeyRange, Pair};
+use storage::keys::{Kind, queues as keys, topics};
+use storage::{Direction, KeyRange, Pair, purges};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
 use types::ids::{Offset, PartitionId};
 use types::queue::DeadLetterMark;
@@ -52,12 +53,15 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
             orphans += 1;
             continue;
         }
+        let (partition, offset) =
+            keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
+        if is_being_purged(context, &topics::message(topic.id, partition, offset))? {
+            continue;
+        }
         has_more = letters.len() == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
         if has_more {
             break;
         }
-        let (partition, offset) =
-            keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
         letters.push(DeadLetterId { partition, offset });
         bytes += mark.bytes;
         last.clone_from(&key);
@@ -82,6 +86,13 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
     Ok(draft.into_plan(answer)?)
 }
 
+/// Returns true if a purge will erase the dead letter under this key. Apply checks this again.
+fn is_being_purged(context: &Context<'_>, key: &[u8]) -> storage::Result<bool> {
+    let read = context.unexpected(Reason::Search);
+    let author = context.planner.engine().facts().author(&read, key)?;
+    purges::is_unfinished(&read, &author)
+}
+
 /// Returns the records of the selected dead letters that were not returned yet.
 ///
 /// # Errors
@@ -97,7 +108,7 @@ fn marks<'a>(
     if offsets.is_empty() {
         let range = match partition {
             Some(_) => KeyRange::new(key(0), key(Offset::MAX)),
-            None => KeyRange::prefix(&topic_prefix(Kind::DeadLetter, topic.id)),
+            None => KeyRange::prefix(&topics::topic_prefix(Kind::DeadLetter, topic.id)),
         };
         return Ok(read.scan(&range, Direction::Forward));
     }

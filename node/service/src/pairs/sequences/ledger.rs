@@ -307,11 +307,9 @@ impl Ledger {
         for letter in &redrive.letters {
             let key = keys::message(redrive.topic_id, letter.partition, letter.offset);
             if let Some(stored) = before.get(&key).unwrap()
-                && let Some(origin) = topics::message::decode(&key, &stored)
-                    .unwrap()
-                    .notes()
-                    .unwrap()
-                    .origin
+                && let found = topics::message::decode(&key, &stored).unwrap()
+                && let Some(origin) = found.notes().unwrap().origin
+                && !storage::purges::is_unfinished(before, &found.author().unwrap()).unwrap()
             {
                 let id = (
                     origin.topic_id,

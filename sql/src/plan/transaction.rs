@@ -21,9 +21,11 @@ use prost::Message;
 use sql_catalog::catalog::PROVISIONAL_INDEX;
 use sql_catalog::failure::Result;
 use sql_syntax::statement::Isolation;
-use storage::keys::Kind;
+use storage::keys::{Kind, queues::dead_letter, topics::topic_prefix};
 use storage::{Batch, KeyRange, Read, Snapshot, search};
-use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
+use types::command::{
+    Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Redrive, Write,
+};
 use types::ids::Version;
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
@@ -403,6 +405,18 @@ fn overlay_commands(
                     let value = [version().to_bytes().as_slice(), &position].concat();
                     batch.put(advance.key.to_vec(), value);
                 }
+                continue;
+            }
+            // A later REDRIVE must not count the dead letters that these commands use up.
+            Some(CommandKind::Redrive(Redrive { topic_id, letters })) => {
+                for letter in letters {
+                    batch.delete(dead_letter(*topic_id, letter.partition, letter.offset));
+                }
+                continue;
+            }
+            Some(CommandKind::ClearTopic(clear)) => {
+                let letters = topic_prefix(Kind::DeadLetter, clear.topic_id);
+                batch.delete_range(KeyRange::prefix(&letters));
                 continue;
             }
             _ => continue,

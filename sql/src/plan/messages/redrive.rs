@@ -55,6 +55,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         }
         let (partition, offset) =
             keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
+        work::step_over(mark.bytes as usize)?;
         if is_being_purged(context, &topics::message(topic.id, partition, offset))? {
             continue;
         }

@@ -21,7 +21,8 @@ use prost::Message;
 use sql_catalog::catalog::PROVISIONAL_INDEX;
 use sql_catalog::failure::Result;
 use sql_syntax::statement::Isolation;
-use storage::keys::{Kind, queues::dead_letter, topics::topic_prefix};
+use storage::keys::queues::{Beside, beside, dead_letter};
+use storage::keys::{Kind, topics::topic_prefix};
 use storage::{Batch, KeyRange, Read, Snapshot, search};
 use types::command::{
     Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Redrive, Write,
@@ -410,7 +411,8 @@ fn overlay_commands(
             // A later REDRIVE must not count the dead letters that these commands use up.
             Some(CommandKind::Redrive(Redrive { topic_id, letters })) => {
                 for letter in letters {
-                    batch.delete(dead_letter(*topic_id, letter.partition, letter.offset));
+                    let mark = dead_letter(*topic_id, letter.partition, letter.offset);
+                    batch.put(beside(&mark, Beside::Taken), Vec::new());
                 }
                 continue;
             }

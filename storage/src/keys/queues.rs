@@ -92,6 +92,8 @@ pub enum Beside {
     Outcome = 2,
     /// The place of the dead letter of its parent.
     Parent = 3,
+    /// Says that an open transaction returns the letter. Only that transaction's state has it.
+    Taken = 4,
 }
 
 /// The key or the prefix of such a record.

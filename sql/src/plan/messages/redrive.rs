@@ -35,7 +35,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         .collect();
     let mut draft = Draft::default();
     let (mut letters, mut bytes, mut orphans, mut has_more) = (Vec::new(), 0, 0, false);
-    let mut last = Vec::new();
+    let (mut last, mut taken) = (Vec::new(), 0);
     for pair in marks(context, &topic, partition, &offsets)? {
         work::step(1)?;
         let (key, stored) = pair?;
@@ -59,19 +59,27 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         if is_being_purged(context, &topics::message(topic.id, partition, offset))? {
             continue;
         }
-        has_more = letters.len() == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
+        has_more = letters.len() + taken == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
         if has_more {
             break;
         }
-        letters.push(DeadLetterId { partition, offset });
         bytes += mark.bytes;
         last.clone_from(&key);
+        // Letters that the transaction has taken still count towards the limits. Otherwise a loop
+        // would put any number of them into one commit.
+        let note = keys::beside(&key, keys::Beside::Taken);
+        if context.snapshot().get(&note)?.is_some() {
+            taken += 1;
+            continue;
+        }
+        letters.push(DeadLetterId { partition, offset });
         draft.expect([Expectation::exists(key)]);
     }
     let count = letters.len();
     let mut message = vec![format!("Returned {count} message(s)")];
     message.extend((orphans > 0).then(|| format!("{orphans} belong to groups that were dropped")));
-    message.extend(has_more.then(|| "more are left, so run the statement again".to_owned()));
+    let first = if taken > 0 { "commit and " } else { "" };
+    message.extend(has_more.then(|| format!("more are left, so {first}run the statement again")));
     let answer = Answer::changed(message.join("; "), count as u64, None);
     if letters.is_empty() {
         return Ok(Plan::nothing(answer));

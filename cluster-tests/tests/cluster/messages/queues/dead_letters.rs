@@ -170,3 +170,20 @@ async fn a_restored_backup_has_options_order_dead_letters_and_schedules() {
     root.ok("UPDATE app.reminders SET due = now()").await;
     assert_eq!(all_of(&root, "app.later", 1).await[0]["key"], "1");
 }
+
+#[tokio::test]
+#[ignore = "slow: fails 70 MB of messages"]
+async fn repeated_redrives_of_a_transaction_share_one_limit() {
+    let (_cluster, root) = chat(1, GROUP).await;
+    for key in 0..70 {
+        let publish = format!("PUBLISH INTO app.work VALUES ('{key}', repeat('x', 1000000))");
+        root.ok(&publish).await;
+        let leased = take(&root, json!({})).await;
+        let rejected = nack(&root, &leased, json!({"reject": true})).await;
+        assert_eq!(rejected.status, 200);
+    }
+    root.ok("BEGIN; REDRIVE app.dead; REDRIVE app.dead; COMMIT")
+        .await;
+    // The 68th letter is the one that exceeds 64 MiB.
+    assert_eq!(root.ok("REDRIVE app.dead").await["row_count"], 2);
+}

@@ -30,7 +30,7 @@ export function stopAtSignals(stop: () => void): () => void {
   return () => SIGNALS.forEach((signal) => process?.off?.(signal, stop));
 }
 
-/** Returns a new AsyncLocalStorage. Browsers lack it, and so does Node.js before 20.16 and 22.3. */
+/** Returns a new AsyncLocalStorage. Browsers lack it. */
 export function asyncStorage<T>(): AsyncStorage<T> | undefined {
   // An import would break the bundles for browsers. Some edge runtimes have it as a global.
   const scope = process?.getBuiltinModule?.("node:async_hooks") ?? globalThis;

@@ -3,16 +3,16 @@
 import { context, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import {
-  BasicTracerProvider,
   InMemorySpanExporter,
   SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-base";
+  TracerProvider,
+} from "@opentelemetry/sdk-trace";
 
 /** Registers a provider until the test ends. Returns a function that finds spans by name. */
 export function collectSpans(t, { manager = new AsyncLocalStorageContextManager(), first } = {}) {
   const exporter = new InMemorySpanExporter();
-  const spanProcessors = [first, new SimpleSpanProcessor(exporter)].filter(Boolean);
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+  const spanProcessors = [first, new SimpleSpanProcessor({ exporter })].filter(Boolean);
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
   if (manager) context.setGlobalContextManager(manager.enable());
   t.after(() => [trace.disable(), context.disable()]);
   return (name) => exporter.getFinishedSpans().filter((span) => span.name === name);

@@ -22,9 +22,8 @@ export function mediaTypeOf(bytes: Uint8Array): string | undefined {
 
 /** Returns the text of a file in UTF-8, UTF-16 or Windows-1252, or undefined if it is no text. */
 export function decodedText(bytes: Uint8Array, declared: string): string | undefined {
-  // Outside of a stream, Node.js 20 takes Windows-1252 for Latin-1, which has no euro sign.
   const decode = (encoding: string, fatal = false): string | undefined =>
-    tried(() => new TextDecoder(encoding, { fatal }).decode(bytes, { stream: !fatal }));
+    tried(() => new TextDecoder(encoding, { fatal }).decode(bytes));
   const wide = utf16Of(bytes);
   const text = wide ? decode(wide) : (decode("utf-8", true) ?? decode(narrowOf(bytes)));
   if (text === undefined) return undefined;

@@ -2,7 +2,7 @@
 # Built from the top of the repository: docker build --file deploy/Dockerfile --tag duet .
 # The release workflow replaces the first stage with a binary that is already built.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # RocksDB's bindings need libclang.
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev \

@@ -22,7 +22,7 @@ jobs:
     # The tests run as root and install Debian's packages. The lab needs network namespaces, and
     # loop devices, which appear in the host's /dev. --init reaps the processes that tests kill.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     timeout-minutes: 360
     env:
@@ -37,7 +37,7 @@ jobs:
       # The TypeScript SDK needs a newer Node.js than Debian 12 has.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       # A test needs llama.cpp from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

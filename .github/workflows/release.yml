@@ -25,10 +25,10 @@ jobs:
           # a newer one.
           - target: x86_64-unknown-linux-gnu
             runner: ubuntu-24.04
-            container: rust:1.95-bookworm
+            container: rust:1.100-bookworm
           - target: aarch64-unknown-linux-gnu
             runner: ubuntu-24.04-arm
-            container: rust:1.95-bookworm
+            container: rust:1.100-bookworm
           - target: aarch64-apple-darwin
             runner: macos-15
     runs-on: ${{ matrix.runner }}
@@ -44,7 +44,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - name: Compare the tag with the versions of the server and the SDKs
         run: |
           version="${GITHUB_REF_NAME#v}"
@@ -188,7 +188,7 @@ jobs:
       # Trusted publishing needs npm 11.5.1 or newer, which comes with this version.
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           registry-url: https://registry.npmjs.org
       - name: Publish
         run: |

@@ -41,6 +41,7 @@ pub mod state_time;
 pub mod steps;
 pub mod temporary;
 pub mod trace;
+pub mod unicode;
 pub mod units;
 pub mod user_settings;
 pub mod user_type;

@@ -18,6 +18,7 @@ use regex_automata::util::captures::Captures;
 use regex_automata::util::primitives::{NonMaxUsize, StateID};
 use regex_automata::util::syntax;
 use sql_catalog::work;
+use types::unicode::lower;
 use types::{Error, Result};
 
 use super::regex_syntax::{MARK_BYTES, Mark, Translated, refused};
@@ -531,7 +532,7 @@ fn prefix(text: &str, wanted: &str, ignores_case: bool) -> Option<usize> {
     let mut rest = text.chars();
     let is_equal = wanted.chars().all(|c| {
         let other = rest.next();
-        other.is_some_and(|other| other.to_lowercase().eq(c.to_lowercase()))
+        other.is_some_and(|other| lower(other).eq(lower(c)))
     });
     is_equal.then(|| text.len() - rest.as_str().len())
 }

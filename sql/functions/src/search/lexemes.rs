@@ -10,6 +10,7 @@ use types::opaque::search::query_syntax::{self, Dialect};
 use types::opaque::search::tsquery::{self, Operator, Query, Term};
 use types::opaque::search::tsvector::{self, Position};
 use types::opaque::search::{Config, Invalid};
+use types::unicode;
 
 use super::tokens::{self, Kind};
 use crate::values::cast_error::shortened;
@@ -131,7 +132,7 @@ impl Dictionary {
                 lower.make_ascii_lowercase();
             } else {
                 // Each letter stays one letter, and does not depend on its neighbours.
-                lower.extend(token.chars().filter_map(|c| c.to_lowercase().next()));
+                lower.extend(token.chars().filter_map(|c| unicode::lower(c).next()));
             }
             if token.len().max(lower.len()) > LEXEME_MAX_BYTES {
                 return Ok(());

@@ -1,5 +1,7 @@
 //! Finds the parts of HTML and XML that have no words: tags, comments, entities, scripts, styles.
 
+use types::unicode::is_alphanumeric;
+
 /// The state between the tags of one text.
 #[derive(Default)]
 pub struct Markup {
@@ -59,7 +61,7 @@ impl Markup {
 /// Returns the text after the name of an element or entity.
 fn after_name(text: &str) -> Option<&str> {
     let rest = text.strip_prefix(|c: char| c.is_ascii_alphabetic() || matches!(c, ':' | '_'))?;
-    Some(rest.trim_start_matches(|c: char| c.is_alphanumeric() || ":_.-".contains(c)))
+    Some(rest.trim_start_matches(|c: char| is_alphanumeric(c) || ":_.-".contains(c)))
 }
 
 /// Returns the text after the attributes of a tag and its `>`.

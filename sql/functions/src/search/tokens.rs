@@ -4,6 +4,7 @@
 //! Where several kinds of tokens start at one place, the first that fits is taken, in PostgreSQL's
 //! order. The time is linear, because searches that fail remember how far they have looked.
 
+use types::unicode::{is_alphabetic, is_numeric};
 use unicode_width::UnicodeWidthChar;
 
 use super::markup::Markup;
@@ -62,7 +63,7 @@ fn kind_of(word: &str) -> Kind {
 /// Returns true for letters. As in the C library, the digits of other scripts are letters too.
 fn is_letter(c: char) -> bool {
     let has_digits = matches!(c, '\u{660}'..'\u{2000}' | '\u{a620}'..='\u{ff19}');
-    c.is_alphabetic() || (has_digits && c.is_numeric())
+    is_alphabetic(c) || (has_digits && is_numeric(c))
 }
 
 /// Returns true for the characters that continue a word: letters, digits and combining marks.

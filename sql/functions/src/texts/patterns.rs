@@ -5,6 +5,7 @@ use std::str::Chars;
 
 use sql_catalog::work;
 use types::Result;
+use types::unicode::lowercase;
 use types::value::{DataType, Value};
 
 use crate::by_row::{Arg, Function, Returns};
@@ -69,7 +70,7 @@ pub const FUNCTIONS: &[Function] = &[
     }),
     matcher("$is_ilike", |args| match args {
         [Value::Text(text), Value::Text(pattern)] => {
-            is_like(&text.to_lowercase(), &pattern.to_lowercase()).map(Value::Boolean)
+            is_like(&lowercase(text), &lowercase(pattern)).map(Value::Boolean)
         }
         _ => Ok(Value::Null),
     }),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_syntax::unicode_escapes::unistr;
+use types::unicode::{is_alphanumeric, lower, lowercase, upper};
 use types::value::{DataType, Value};
 use types::{Result, SqlState};
 
@@ -110,6 +111,10 @@ pub const FUNCTIONS: &[Function] = &[
             ))),
         }
     }),
+    // DataFusion's function has the compiler's version of Unicode.
+    text_function("lower", &[Arg::Text], |args| {
+        Ok(Value::Text(lowercase(text(args, 0))))
+    }),
     // DataFusion's function returns 'SS' for 'ß'.
     text_function("upper", &[Arg::Text], |args| {
         Ok(Value::Text(text(args, 0).chars().map(upper).collect()))
@@ -135,21 +140,14 @@ pub const FUNCTIONS: &[Function] = &[
         let mut capitalized = String::new();
         for c in text(args, 0).chars() {
             match is_inside {
-                true => capitalized.extend(c.to_lowercase()),
+                true => capitalized.extend(lower(c)),
                 false => capitalized.push(upper(c)),
             }
-            is_inside = c.is_alphanumeric();
+            is_inside = is_alphanumeric(c);
         }
         Ok(Value::Text(capitalized))
     }),
 ];
-
-/// Returns the character in upper case, or unchanged if that would take several characters.
-fn upper(c: char) -> char {
-    let mut capital = c.to_uppercase();
-    let first = capital.next();
-    first.filter(|_| capital.next().is_none()).unwrap_or(c)
-}
 
 fn text(args: &[Value], at: usize) -> &str {
     match args.get(at) {

@@ -161,7 +161,8 @@ fn web_operator(rest: &mut &str) -> Token {
     skip_operators(rest);
     if let Some((word, after)) = rest.split_at_checked(2)
         && word.eq_ignore_ascii_case("or")
-        && after.starts_with(|c: char| !c.is_alphanumeric() && !matches!(c, '-' | '_'))
+        && after
+            .starts_with(|c: char| !crate::unicode::is_alphanumeric(c) && !matches!(c, '-' | '_'))
         && !after.chars().skip(1).all(is_space)
     {
         *rest = after;

@@ -191,6 +191,10 @@ fn is_loopback_host(host: &str) -> bool {
 /// if there are none and `tls` is true.
 fn trusting(authorities: Option<&[u8]>, tls: bool) -> Result<reqwest::ClientBuilder, Error> {
     // Returns an error if the program has already installed a provider, which is then used.
+    #[expect(
+        deprecated,
+        reason = "aws-lc-rs would be a second library of cryptography"
+    )]
     drop(rustls::crypto::ring::default_provider().install_default());
     let http = reqwest::Client::builder().pool_idle_timeout(IDLE_MAX);
     match authorities {

@@ -283,6 +283,10 @@ pub fn client_trusting(authorities: Option<&[u8]>) -> reqwest::Client {
 /// plain HTTP.
 pub fn install_crypto_provider() {
     // Returns an error if one was selected before.
+    #[expect(
+        deprecated,
+        reason = "aws-lc-rs would be a second library of cryptography"
+    )]
     drop(rustls::crypto::ring::default_provider().install_default());
 }
 

@@ -7,8 +7,7 @@ use reqwest::{Client, ClientBuilder};
 /// Returns a client that follows no redirects. One without TLS is for this machine, and uses no
 /// proxy.
 pub async fn client(builder: ClientBuilder, has_tls: bool) -> Result<Client, String> {
-    // This fails if the provider of cryptography is already installed, which is fine.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    crate::tls::install_provider();
     let builder = builder.redirect(reqwest::redirect::Policy::none());
     let builder = match has_tls {
         true => builder,

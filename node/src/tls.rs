@@ -229,6 +229,16 @@ fn scram(certificate: &CertificateDer<'_>) -> Option<ScramServerAuth> {
     configured.is_ok().then_some(scram)
 }
 
+/// Selects the cryptography of HTTP clients.
+pub fn install_provider() {
+    // This fails if a provider is already installed, which is fine.
+    drop(Arc::unwrap_or_clone(provider()).install_default());
+}
+
+#[expect(
+    deprecated,
+    reason = "aws-lc-rs would be a second library of cryptography"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

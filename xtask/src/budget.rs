@@ -75,11 +75,11 @@ fn cpu_times(text: &str) -> Rows {
         Some(60.0 * minutes.parse::<f64>().ok()? + seconds.parse::<f64>().ok()?)
     };
     let lines: Vec<&str> = text.lines().collect();
-    let test = |lines: &[&str]| {
+    let test = |lines: &[&str; 3]| {
         let sum = lines[2].split(' ').map(seconds).sum::<Option<f64>>()?;
         Some((lines[0].to_owned(), sum))
     };
-    lines.chunks_exact(3).filter_map(test).collect()
+    lines.as_chunks().0.iter().filter_map(test).collect()
 }
 
 /// Returns the CPU time of a unit of work. Like the tests, the compiler is a large program that

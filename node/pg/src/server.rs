@@ -166,7 +166,7 @@ impl Server {
             let is_last = is_sync || matches!(message, PgWireFrontendMessage::Query(_));
             // After an error, the client's further messages are discarded up to Sync.
             let (waits_for_sync, is_copying) = match socket.state() {
-                PgWireConnectionState::CopyInProgress(is_extended) => (is_extended, true),
+                PgWireConnectionState::CopyInProgress(is_extended) => (*is_extended, true),
                 _ => (message.is_extended_query() && !is_sync, false),
             };
             if let Some(session) = &session {

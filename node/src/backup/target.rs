@@ -382,8 +382,7 @@ pub fn bucket(
     timeout: Duration,
     retries: RetryConfig,
 ) -> Result<Arc<dyn ObjectStore>, Error> {
-    // Select the cryptography for TLS. An error means that the program has already selected one.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    crate::tls::install_provider();
     let option = AmazonS3ConfigKey::Client;
     let timeout = format!("{}s", timeout.as_secs());
     let mut builder = AmazonS3Builder::from_env()

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::Path;
 
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
@@ -226,11 +227,14 @@ impl Read for Decoded {
 }
 
 fn malformed(encoding: &'static Encoding, around: &[u8]) -> String {
-    let mut detector = chardetng::EncodingDetector::new();
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Allow);
     detector.feed(around, false);
     let (name, guess) = (
         encoding.name(),
-        detector.guess(None, false).name().to_ascii_lowercase(),
+        detector
+            .guess(None, Utf8Detection::Deny)
+            .name()
+            .to_ascii_lowercase(),
     );
     format!(
         "the text is not valid {name}; give the encoding of the file, which may be `--encoding \

@@ -72,7 +72,7 @@ impl Budget {
     pub fn spend(&self, bytes: usize) -> Result<()> {
         let spent = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(bytes)
             });
         spent.map(|_| ()).map_err(|_| too_large())

@@ -32,3 +32,6 @@ mod texts;
 pub mod time_zone;
 pub mod times;
 pub mod values;
+
+// This crate has no code, but selects the features of dependencies.
+use features as _;

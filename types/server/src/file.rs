@@ -163,8 +163,7 @@ impl FileRecord {
 
     /// Returns the names of the chunks, in order.
     pub fn chunk_names(&self) -> impl Iterator<Item = ChunkName> {
-        let names = self.chunks.chunks_exact(size_of::<ChunkName>());
-        names.filter_map(|name| name.try_into().ok())
+        self.chunks.as_chunks().0.iter().copied()
     }
 }
 

@@ -53,6 +53,7 @@ pub fn write_command(
         .collect();
     let fields = [
         r#""bin": {"duet": "duet"}"#.to_owned(),
+        r#""engines": {"node": ">=26"}"#.to_owned(),
         r#""main": "index.cjs""#.to_owned(),
         r#""types": "index.d.cts""#.to_owned(),
         format!(r#""optionalDependencies": {{{}}}"#, dependencies.join(", ")),

@@ -279,7 +279,14 @@ pub fn ensure_reference() -> Result<()> {
 
 /// Installs npm, and with it Node.js.
 pub fn ensure_npm() -> Result<()> {
-    ensure_all(NPM_NEEDS)
+    ensure_all(NPM_NEEDS)?;
+    let is_recent = "process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)";
+    let status = Command::new("node").args(["--eval", is_recent]).status();
+    anyhow::ensure!(
+        status.is_ok_and(|status| status.success()),
+        "Node.js 26 or newer must be on the PATH; see https://nodejs.org"
+    );
+    Ok(())
 }
 
 /// Installs what the tests without clusters need.

@@ -132,8 +132,8 @@ impl Tokens {
         // cluster's time.
         validation.validate_exp = false;
         Tokens {
-            encoding: EncodingKey::from_secret(key),
-            decoding: DecodingKey::from_secret(key),
+            encoding: EncodingKey::from_secret(key).expect("a cluster's key is not empty"),
+            decoding: DecodingKey::from_secret(key).expect("a cluster's key is not empty"),
             validation,
             verified: Cache::new(VERIFIED_MAX),
         }

@@ -365,6 +365,7 @@ impl<'c, 'a> Committer<'c, 'a> {
 
     /// Plans all statements of a unit. Each sees the changes of those before it, and all have the
     /// same time.
+    #[expect(clippy::result_large_err, reason = "the plan is larger than the error")]
     async fn plan(&self, view: &View, unit: &Unit<'_>) -> Result<Planned, Unplanned> {
         let mut planned = Planned::default();
         match self.plan_all(view, unit, &mut planned).await {

@@ -161,7 +161,7 @@ impl TopicService {
             None => self.resolve(request, &topic, &view, tail)?,
         };
         // The earliest offset can change during the wait. Other start positions cannot.
-        place.from = Some(from).filter(|_| request.start != Start::Earliest);
+        place.from = (request.start != Start::Earliest).then_some(from);
         let from = from.max(place.searched);
         if let Err(error) = fetch::check_start(tail, from) {
             return Ok(ReadAttempt::Refused(error));

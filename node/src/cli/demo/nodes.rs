@@ -52,7 +52,9 @@ impl Nodes {
         })?;
         let addresses = free_addresses(2 * COUNT)?;
         let nodes = addresses
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|pair| Node {
                 http: pair[0],
                 rpc: pair[1],

@@ -36,8 +36,7 @@ async fn request_key(
     user: &str,
     current: Option<&NewKeyResponse>,
 ) -> Result<NewKeyResponse, String> {
-    // This fails if the provider of cryptography is already installed, which is fine.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    crate::tls::install_provider();
     let http = reqwest::Client::builder()
         .tls_certs_only([])
         .no_proxy()

@@ -16,6 +16,7 @@ struct Manifest<'a> {
     name: &'a str,
     private: bool,
     r#type: &'a str,
+    engines: BTreeMap<&'a str, &'a str>,
     scripts: BTreeMap<&'a str, &'a str>,
     dependencies: BTreeMap<&'a str, &'a str>,
     dev_dependencies: BTreeMap<&'a str, &'a str>,

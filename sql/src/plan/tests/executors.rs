@@ -119,7 +119,7 @@ impl Guard {
             namespace: Some("first"),
             search_path: &path,
             types: Some(&types),
-            settings: Some(&off).filter(|_| !is_direct),
+            settings: (!is_direct).then_some(&off),
             ..self.database.session(who, None)
         };
         if is_direct {
@@ -143,7 +143,7 @@ impl Guard {
         state: &Arc<dyn Snapshot>,
         is_random: bool,
     ) {
-        let query = filled(template, Some(&mut self.random).filter(|_| is_random));
+        let query = filled(template, is_random.then_some(&mut self.random));
         let Some(found) = self.run((who, state), &query, true) else {
             return;
         };

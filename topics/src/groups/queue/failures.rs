@@ -84,7 +84,9 @@ impl Index<'_> {
             && !purges::is_unfinished(self.batch, &fetched.message()?.author()?)?
         {
             let (place, size) = self.send_dead_letter(&fetched)?;
-            letter = Some(place).filter(|_| Feature::RevivedChildren.is_in(self.at.apply_version));
+            letter = Feature::RevivedChildren
+                .is_in(self.at.apply_version)
+                .then_some(place);
             bytes = size;
             self.cursor.dead_lettered += 1;
         } else {

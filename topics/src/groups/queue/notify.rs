@@ -223,7 +223,7 @@ pub(super) fn search(
         };
         // The messages that a user has only written are in the chain without an owner.
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
-        let ownerless = Some("").filter(|_| command.reaches_ownerless != Some(false));
+        let ownerless = (command.reaches_ownerless != Some(false)).then_some("");
         for owner in owner.into_iter().chain(ownerless) {
             search.walk(read, command, owner, preferred)?;
         }

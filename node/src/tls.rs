@@ -30,6 +30,7 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
+use x509_parser::oid_registry::{self as oids, Oid};
 
 use crate::accept;
 use crate::limits::{TLS_HANDSHAKE_MAX_MS, TLS_HANDSHAKES_MAX};
@@ -218,10 +219,26 @@ async fn shake_hands(
     }
 }
 
+/// The algorithms for which pgwire and libpq choose the same hash. With others, pgwire would offer
+/// a binding with which the login fails.
+const BINDING_SIGNATURES: [Oid<'static>; 7] = [
+    oids::OID_PKCS1_SHA1WITHRSA,
+    oids::OID_PKCS1_SHA256WITHRSA,
+    oids::OID_PKCS1_SHA384WITHRSA,
+    oids::OID_PKCS1_SHA512WITHRSA,
+    oids::OID_SIG_ECDSA_WITH_SHA256,
+    oids::OID_SIG_ECDSA_WITH_SHA384,
+    oids::OID_SIG_ECDSA_WITH_SHA512,
+];
+
 /// Returns the server's side of SCRAM with channel binding, which ties a login to the certificate
-/// of the TLS connection. Returns none if RFC 5929 defines no binding for the certificate's
-/// signature algorithm.
+/// of the TLS connection. Returns none unless the certificate's signature algorithm is one of
+/// [`BINDING_SIGNATURES`].
 fn scram(certificate: &CertificateDer<'_>) -> Option<ScramServerAuth> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    if !BINDING_SIGNATURES.contains(&parsed.signature_algorithm.algorithm) {
+        return None;
+    }
     let base64 = STANDARD.encode(certificate);
     let pem = format!("-----BEGIN CERTIFICATE-----\n{base64}\n-----END CERTIFICATE-----\n");
     let mut scram = ScramServerAuth::new();
@@ -308,6 +325,17 @@ pub mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         (listener, address)
+    }
+
+    #[test]
+    fn channel_binding_is_offered_only_if_the_signature_names_a_hash() {
+        let algorithms = [&rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519];
+        let offered = algorithms.map(|algorithm| {
+            let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
+            let made = rcgen::CertificateParams::default().self_signed(&key);
+            scram(made.unwrap().der()).is_some()
+        });
+        assert_eq!(offered, [true, false]);
     }
 
     #[tokio::test]

@@ -1,11 +1,13 @@
 //! Replaces the evaluation of DataFusion's functions that take quadratic time, or that create
 //! millions of values without a check for cancellation. Names, types and results stay the same.
+//! It also replaces that of `lower`, which would follow the compiler's version of Unicode.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListBuilder, StringBuilder,
+    Array, ArrayRef, AsArray, BooleanArray, Int64Array, LargeStringArray, ListBuilder,
+    StringBuilder,
 };
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
@@ -17,6 +19,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 use sql_catalog::work;
+use types::unicode::lowercase;
 
 use crate::by_row::ByRow;
 use crate::errors::external;
@@ -25,12 +28,12 @@ use crate::limits::{SIMPLIFIED_CONSTANT_MAX_BYTES, UNCHECKED_ELEMENTS_MAX};
 
 /// Returns our version of one of DataFusion's functions, or else the function itself.
 pub fn function(inner: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    let is_slow = matches!(
+    let has_ours = matches!(
         inner.name(),
-        "strpos" | "string_to_array" | "array_has" | "array_has_all" | "array_has_any"
+        "lower" | "strpos" | "string_to_array" | "array_has" | "array_has_all" | "array_has_any"
     );
     let is_replaced = inner.inner().is::<Interruptible>() || inner.inner().is::<ByRow>();
-    match is_slow && !is_replaced {
+    match has_ours && !is_replaced {
         true => Arc::new(ScalarUDF::new_from_impl(Interruptible { inner })),
         false => inner,
     }
@@ -80,6 +83,7 @@ impl ScalarUDFImpl for Interruptible {
             ("strpos" | "array_has_any", [ColumnarValue::Array(_), ColumnarValue::Scalar(_)]) => {
                 None
             }
+            ("lower", [text]) => Some(lowered(text, rows)?),
             ("strpos", [text, part]) => Some(positions(text, part, rows)?),
             ("string_to_array", [text, delimiter, null @ ..]) => {
                 Some(split(text, delimiter, null.first(), rows)?)
@@ -124,6 +128,13 @@ impl Argument {
     fn list(&self, row: usize) -> Option<ArrayRef> {
         Some(self.0.as_list::<i64>().value(self.index(row)?))
     }
+}
+
+/// Returns the results of `lower`.
+fn lowered(texts: &ColumnarValue, rows: usize) -> Result<ArrayRef> {
+    let texts = Argument::of_texts(texts)?;
+    let lowered = (0..rows).map(|row| texts.text(row).map(lowercase));
+    Ok(Arc::new(LargeStringArray::from_iter(lowered)))
 }
 
 /// Returns the results of `strpos`.

@@ -57,8 +57,9 @@ pub const FUNCTIONS: &[Function] = &[
         inverse(double(args, 0), -1.0, 1.0, f64::atanh)
     }),
     double_function("acosh", |args| {
-        inverse(double(args, 0), 1.0, f64::INFINITY, f64::acosh)
+        inverse(double(args, 0), 1.0, f64::INFINITY, acosh)
     }),
+    double_function("asinh", |args| Ok(Value::Double(asinh(double(args, 0))))),
     Function {
         name: "power",
         args: &[Arg::Double, Arg::Double],
@@ -77,6 +78,28 @@ pub const FUNCTIONS: &[Function] = &[
         Ok(Value::Double(if x == 0.0 { 0.0 } else { x.signum() }))
     }),
 ];
+
+/// Index entries contain these results, and the last digit of [`f64::acosh`] depends on the
+/// compiler. That function takes over where the formula overflows.
+fn acosh(x: f64) -> f64 {
+    let result = (x + (x - 1.0).sqrt() * (x + 1.0).sqrt()).ln();
+    if result.is_finite() {
+        result
+    } else {
+        x.acosh()
+    }
+}
+
+/// The same for [`f64::asinh`].
+fn asinh(x: f64) -> f64 {
+    let (size, inverse) = (x.abs(), 1.0 / x.abs());
+    let result = (size + size / (1_f64.hypot(inverse) + inverse)).ln_1p();
+    if result.is_finite() {
+        result.copysign(x)
+    } else {
+        x.asinh()
+    }
+}
 
 /// Checks the arguments of `width_bucket`.
 ///

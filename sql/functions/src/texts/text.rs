@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_syntax::unicode_escapes::unistr;
-use types::unicode::{is_alphanumeric, lower, lowercase, upper};
+use types::unicode::{is_alphanumeric, lower, upper};
 use types::value::{DataType, Value};
 use types::{Result, SqlState};
 
@@ -110,10 +110,6 @@ pub const FUNCTIONS: &[Function] = &[
                 "requested character not valid for encoding: {code}"
             ))),
         }
-    }),
-    // DataFusion's function has the compiler's version of Unicode.
-    text_function("lower", &[Arg::Text], |args| {
-        Ok(Value::Text(lowercase(text(args, 0))))
     }),
     // DataFusion's function returns 'SS' for 'ß'.
     text_function("upper", &[Arg::Text], |args| {

@@ -22,9 +22,9 @@ use types::value::Value;
 const ROUNDS: u64 = 30;
 /// Maximum number of acknowledged writes in a round.
 const WRITES_MAX: u64 = 40;
-/// Number of writes of the test with large messages. Together, these messages exceed the memtable
-/// of a column family.
-const LARGE_WRITES: u64 = 1_000;
+/// Number of writes of the test with large messages. Together, these messages exceed all four
+/// memtables of a column family, so the last writes have waited for a flush.
+const LARGE_WRITES: u64 = 2_200;
 /// Size of each large message in bytes.
 const LARGE_BYTES: usize = 64 << 10;
 /// Each test starts itself again with this environment variable, and that process is its writer.

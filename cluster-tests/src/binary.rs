@@ -8,22 +8,17 @@ const VARIABLE: &str = "DUET_BIN";
 
 /// Returns the path of the binary: from the environment, or relative to this test's binary.
 pub fn duet() -> PathBuf {
-    if let Some(path) = std::env::var_os(VARIABLE) {
-        return PathBuf::from(path);
-    }
+    let path = std::env::var_os(VARIABLE).map(PathBuf::from);
+    path.or_else(|| built("duet")).unwrap_or_else(|| {
+        panic!("duet is missing: build it (cargo build -p node) or set {VARIABLE}")
+    })
+}
+
+/// Returns the path of a program in the target directory that contains this test's binary.
+pub fn built(name: &str) -> Option<PathBuf> {
     let this = std::env::current_exe().expect("the path of this program is known");
-    // target/debug/deps/cluster-1234 → target/debug/duet
-    let beside = this
-        .parent()
-        .and_then(|deps| deps.parent())
-        .map(|dir| dir.join("duet"));
-    match beside {
-        Some(path) if path.is_file() => path,
-        _ => panic!(
-            "duet is missing beside {}: build it (cargo build -p node) or set {VARIABLE}",
-            this.display()
-        ),
-    }
+    let mut paths = this.ancestors().map(|dir| dir.join(name));
+    paths.find(|path| path.is_file())
 }
 
 /// Returns the path of another server, which the full tier builds and names in this variable.

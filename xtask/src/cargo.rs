@@ -280,6 +280,10 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_wrapper_changes_only_programs_in_development() {
         let wrapper = Workspace::locate().unwrap().root.join(".cargo/rustc.sh");
+        // Cargo decides the directories below that of the profile, so take them from this program.
+        let exe = env::current_exe().unwrap();
+        let dir = exe.parent().unwrap().to_str().unwrap();
+        let (_, out) = dir.rsplit_once("/debug/").unwrap();
         let fixed = " -C relocation-model=static";
         for (kind, profile, added) in [
             ("--test", "debug", &*format!(" -C opt-level=0{fixed}")),
@@ -288,7 +292,7 @@ mod tests {
             ("--test", "release", ""),
             ("--crate-type bin", "dist", ""),
         ] {
-            let args = format!("{kind} --out-dir /target/{profile}/deps -L a");
+            let args = format!("{kind} --out-dir /target/{profile}/{out} -L a");
             let mut echo = Command::new(&wrapper);
             let output = echo.arg("echo").args(args.split(' ')).output().unwrap();
             assert_eq!(output.stdout, format!("{args}{added}\n").as_bytes());

@@ -10,9 +10,7 @@ async fn the_benchmark_streams_answers_through_both_systems() {
     let python = std::env::var_os("DUET_BENCH_PYTHON");
     let (duet, out) = (cluster_tests::binary::duet(), tempfile::tempdir().unwrap());
     let out = out.path().join("results");
-    // target/debug/deps/cluster-1234 → target/debug/bench
-    let this = std::env::current_exe().unwrap();
-    let mut bench = Command::new(this.parent().unwrap().with_file_name("bench"));
+    let mut bench = Command::new(cluster_tests::binary::built("bench").unwrap());
     bench.args(["compare", "--parts", "answers", "--answers", "3"]);
     bench.args(["--tokens", "40", "--answer-rounds", "1", "--python"]);
     bench.arg(python.expect("run this test with `cargo xtask test`"));

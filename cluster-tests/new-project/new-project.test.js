@@ -133,7 +133,7 @@ function migration(copy) {
 function assertSelfContained(app) {
   const read = (name) => fs.readFileSync(join(app, name), "utf8");
   const { packages } = JSON.parse(read("package-lock.json"));
-  const own = Object.keys(packages).filter((path) => path.includes("duetdb"));
+  const own = Object.keys(packages).filter((path) => /\/duetdb[^/]*$/.test(path));
   assert(own.length > 0);
   for (const path of own) assert.match(packages[path].resolved, /^file:vendor\//);
   for (const guide of read("AGENTS.md").match(/node_modules\/[^`]+\.md/g)) read(guide);

@@ -60,6 +60,14 @@ async fn a_new_leader_continues_the_schedule() {
 
     let leader = cluster.leader().await;
     cluster.nodes_mut()[leader].kill9();
+    // If it was deleting old backups, its mark would delay the next one for ten minutes.
+    for mark in std::fs::read_dir(directory.path().join("running")).unwrap() {
+        let mark = mark.unwrap();
+        if mark.file_name().to_string_lossy().starts_with("prune") {
+            // The next leader may have removed its own mark already.
+            drop(std::fs::remove_file(mark.path()));
+        }
+    }
     let other = (leader + 1) % 3;
     let metrics = cluster.metrics(other).await;
     assert_eq!(metrics.get("duet_backup_interval_seconds"), 1.0);

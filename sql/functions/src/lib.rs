@@ -33,5 +33,5 @@ pub mod time_zone;
 pub mod times;
 pub mod values;
 
-// This crate has no code, but selects the features of dependencies.
+// `features` has no code, but selects the features of dependencies.
 use features as _;

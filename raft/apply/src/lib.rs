@@ -264,7 +264,7 @@ fn run_or_undo(
     // changed key.
     let may_be_refused = commands.iter().any(Command::may_be_refused);
     let savepoint = may_be_refused.then(|| batch.savepoint());
-    let results = run_all(batch, context, (0, commands), members)?;
+    let results = run_all(batch, context, (0, commands), members, may_be_refused)?;
     match (savepoint, &results) {
         (Some(savepoint), Ok(_)) => batch.release(savepoint),
         (Some(savepoint), Err(_)) => batch.rollback(savepoint),
@@ -274,14 +274,22 @@ fn run_or_undo(
 }
 
 /// Runs commands until one is refused. `first` is the number of the first one in its envelope.
+/// `can_undo` is true if the caller has a savepoint from before the envelope.
 fn run_all(
     batch: &mut Batch,
     context: &mut EntryContext,
     (first, commands): (usize, &[Command]),
     members: &BTreeSet<NodeId>,
+    can_undo: bool,
 ) -> Result<Results, ApplyFailure> {
     let mut results = Vec::with_capacity(commands.len());
     for (number, command) in (first..).zip(commands) {
+        if can_undo && let Some(CommandKind::Redrive(redrive)) = &command.kind {
+            let refusal = groups::redrive_refusal(batch, context.apply_version, (number, redrive))?;
+            if let Some(rejection) = refusal {
+                return Ok(Err(rejection));
+            }
+        }
         match run(batch, context, command, members)? {
             Ok(result) => results.push(result),
             Err(error) => {

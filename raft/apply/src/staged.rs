@@ -11,11 +11,12 @@ use prost::Message;
 use storage::keys::{Kind, staged as keys};
 use storage::{Batch, Direction, KeyRange, Read};
 use topics::message_limits::Demand;
-use types::command::{Command, Envelope, Staged};
+use types::command::{Command, CommandKind, Envelope, Redrive, Staged};
 use types::ids::{NodeId, Version};
 use types::outcome::{AppendedRange, CommandResult, Rejection};
 
 use super::context::EntryContext;
+use super::groups::redrive_refusal;
 use super::user_bytes::Growth;
 use super::{ApplyFailure, Results, WriteEarly, first_unmet, run_all};
 use crate::limits::APPLY_MEMORY_MAX_BYTES;
@@ -33,6 +34,7 @@ pub(super) fn run(
     let mut last_refusable = None;
     let mut growth = Growth::default();
     let mut demand = Demand::default();
+    let mut redrives = Redrives::default();
     for number in 0..staged.parts {
         let Some(part) = load(batch, staged, number)? else {
             let key = keys::part(staged.id, number).into();
@@ -44,7 +46,9 @@ pub(super) fn run(
         last_refusable = may_be_refused(&part).then_some(number).or(last_refusable);
         demand.add(&part.commands);
         growth.add(&part.commands);
+        redrives.add(&part.commands);
     }
+    redrives.add(&envelope.commands);
     growth.add(&envelope.commands);
     if let Some(rejection) = growth.refusal(batch)? {
         return Ok(Err(rejection));
@@ -66,7 +70,16 @@ pub(super) fn run(
             true => load(batch, staged, number)?.unwrap_or_default().commands,
             false => envelope.commands.clone(),
         };
-        match run_all(batch, context, (first, &commands), members)? {
+        let can_undo = savepoint.is_some();
+        let mut results = run_all(batch, context, (first, &commands), members, can_undo)?;
+        first += commands.len();
+        if results.is_ok()
+            && last_refusable == Some(number)
+            && let Some(rejection) = redrives.refusal(batch, context.apply_version, first)?
+        {
+            results = Err(rejection);
+        }
+        match results {
             Ok(results) => add_messages(&mut messages, results),
             Err(rejection) => {
                 if let Some(savepoint) = savepoint {
@@ -75,12 +88,45 @@ pub(super) fn run(
                 return Ok(Err(rejection));
             }
         }
-        first += commands.len();
         if let Some(savepoint) = savepoint.take_if(|_| last_refusable == Some(number)) {
             batch.release(savepoint);
         }
     }
     Ok(Ok(vec![CommandResult::Written(messages)]))
+}
+
+/// The `Redrive`s of an envelope. Those after the last part that can be undone are checked early.
+#[derive(Default)]
+struct Redrives {
+    /// Each has its number in the envelope.
+    all: Vec<(usize, Redrive)>,
+    commands: usize,
+}
+
+impl Redrives {
+    fn add(&mut self, commands: &[Command]) {
+        for (number, command) in (self.commands..).zip(commands) {
+            if let Some(CommandKind::Redrive(redrive)) = &command.kind {
+                self.all.push((number, redrive.clone()));
+            }
+        }
+        self.commands += commands.len();
+    }
+
+    /// Returns the first refusal among those from the number `first` on.
+    fn refusal(
+        &self,
+        read: &dyn Read,
+        apply_version: u32,
+        first: usize,
+    ) -> storage::Result<Option<Rejection>> {
+        for (number, redrive) in self.all.iter().filter(|(number, _)| *number >= first) {
+            if let Some(rejection) = redrive_refusal(read, apply_version, (*number, redrive))? {
+                return Ok(Some(rejection));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Returns a part, or `None` if the state does not have all of it.

@@ -92,7 +92,7 @@ pub use history::{forget_under as forget_history, timings};
 pub use idle::{expire, is_use_record_due, record_use, unused};
 pub use nack::nack;
 pub use queue::arrange::arrange;
-pub use queue::dead_letters::redrive;
+pub use queue::dead_letters::{ended_letter, redrive};
 pub use queue::jobs::{Job, jobs};
 pub use queue::notify::{Cancelled, cancelled, is_redundant_cancel, notify, reached};
 pub use queue::options::options;

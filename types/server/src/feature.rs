@@ -235,4 +235,6 @@ features! {
     /// Stored expressions with `ulid_at`, with quoted names of built-in types, or with arithmetic
     /// on a time and NULL. Also statements with more than 1,000 operators or 10,000 parameters.
     NewExpressions = 14,
+    /// `Redrive` is refused if an earlier command of its envelope has ended one of its letters.
+    EndedLetters = 14,
 }

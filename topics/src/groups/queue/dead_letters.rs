@@ -7,6 +7,7 @@
 use prost::Message as _;
 use storage::check::{Fields, under};
 use storage::keys::Kind;
+use storage::keys::queues::Part;
 use storage::{Batch, Read, keys, purges};
 use types::Feature;
 use types::children::{DeadLetterPlace, JobPlace};
@@ -16,14 +17,15 @@ use types::queue::{DeadLetterMark, GroupOptions};
 use types::steps::Step;
 
 use super::index::{Index, LetGo};
+use super::lists::Records;
 use super::records::{Item, Place};
 use super::repair::indexed_options;
 use crate::append::index_files;
 use crate::groups::children::links::Link;
 use crate::groups::children::{letters, revival};
 use crate::groups::failure::{CommandFailure, invalid};
-use crate::groups::record;
-use crate::groups::steps::stored::{self, Stored, head_key, without_sender};
+use crate::groups::record::{self, Cursor};
+use crate::groups::steps::stored::{self, Head, Stored, head_key, without_sender};
 use crate::limits::NACK_STEPS_MAX_BYTES;
 use crate::message::{self, Message, Origin};
 use crate::{ApplyContext, Tail};
@@ -36,6 +38,34 @@ pub fn redrive(batch: &mut Batch, at: ApplyContext, command: &Redrive) -> storag
         children.extend(redrive_one(batch, at, command.topic_id, *letter)?);
     }
     revival::revive(batch, children)
+}
+
+/// Returns the first letter of the command that can no longer return, although its group will not
+/// deliver its message either. A cancel or an ack leaves such a letter, but a reset does not.
+pub fn ended_letter(read: &dyn Read, command: &Redrive) -> storage::Result<Option<DeadLetterId>> {
+    for letter in &command.letters {
+        let (topic, DeadLetterId { partition, offset }) = (command.topic_id, *letter);
+        let mark = keys::queues::dead_letter(topic, partition, offset);
+        let key = keys::topics::message(topic, partition, offset);
+        if read.get(&mark)?.is_none()
+            && let Some(stored) = read.get(&key)?
+            && let Some(origin) = message::decode(&key, &stored)?.notes()?.origin
+            && !is_pending(read, &origin)?
+        {
+            return Ok(Some(*letter));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns true if the group of a dead letter has its message again, or will get it.
+fn is_pending(read: &dyn Read, origin: &Origin) -> storage::Result<bool> {
+    let place = (origin.topic_id, origin.group.as_str(), origin.partition);
+    let cursor = keys::topics::cursor(place.0, place.1, place.2);
+    let cursor: Cursor = record::load(read, &cursor)?.unwrap_or_default();
+    let head: Head = record::load(read, &head_key(place, origin.offset))?.unwrap_or_default();
+    let item: Option<Item> = Records::new(place, Part::Item).get(read, origin.offset)?;
+    Ok(item.is_some() || (origin.offset >= cursor.next && !head.is_cancelled))
 }
 
 /// Returns the link of the letter if it is a child.

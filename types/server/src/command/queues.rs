@@ -38,7 +38,8 @@ pub struct TendGroup {
     pub partition: PartitionId,
 }
 
-/// Returns dead letters to the groups that failed. Skips those that were returned before.
+/// Returns dead letters to the groups that failed. Skips those that were returned before. It is
+/// refused if an earlier command of its Envelope has ended the job of a letter.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Redrive {
     /// The topic of the dead letters.

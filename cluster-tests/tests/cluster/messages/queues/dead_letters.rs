@@ -187,3 +187,30 @@ async fn repeated_redrives_of_a_transaction_share_one_limit() {
     // The 68th letter is the one that exceeds 64 MiB.
     assert_eq!(root.ok("REDRIVE app.dead").await["row_count"], 2);
 }
+
+#[tokio::test]
+#[ignore = "slow: writes 10 MB in each transaction"]
+async fn a_large_transaction_fails_if_it_has_ended_a_letter_of_its_redrive() {
+    let (_cluster, root) = chat(1, GROUP).await;
+    root.ok("CREATE TOPIC app.bulk; PUBLISH INTO app.work VALUES ('a', '1')")
+        .await;
+    let leased = take(&root, json!({})).await;
+    let rejected = nack(&root, &leased, json!({"reject": true})).await;
+    assert_eq!(rejected.status, 200);
+    root.ok("RESET CONSUMER GROUP 'g' ON app.work TO 0").await;
+    let lease = take(&root, json!({"lease_seconds": 300})).await.lease();
+    let ack = format!("ACK app.work GROUP 'g' LEASE '{lease}'");
+    let bulk = "PUBLISH INTO app.bulk VALUES ('k', repeat('x', 1000000)); ".repeat(10);
+    for large in [
+        format!("BEGIN; {ack}; {bulk} REDRIVE app.dead; COMMIT"),
+        format!("BEGIN; {bulk} {ack}; REDRIVE app.dead; COMMIT"),
+    ] {
+        root.sql(&large).await.refused(400, "INVALID_INPUT");
+    }
+    // The lease and the letter are unchanged.
+    root.ok(&format!(
+        "BEGIN; {bulk} REDRIVE app.dead OFFSETS (0); {ack}; COMMIT"
+    ))
+    .await;
+    assert_eq!(root.ok("REDRIVE app.dead").await["row_count"], 0);
+}

@@ -232,25 +232,30 @@ fn acks_after_a_message_that_is_never_done_read_no_tombstones() {
 #[ignore = "slow: a million acks"]
 #[expect(clippy::disallowed_methods, reason = "this test measures time")]
 fn the_time_of_an_ack_does_not_grow_within_a_million_acks() {
-    const STEPS: u32 = 10;
+    const ACKS_PER_TURN: u32 = 100;
     let is_large = std::env::var_os("DUET_TEST_LARGE").is_some();
-    let acks_per_step: u32 = if is_large { 100_000 } else { 10_000 };
-    let mut world = World::new();
-    let steps: Vec<f64> = (1..=STEPS)
-        .map(|step| {
-            let started = Instant::now();
-            for _ in 0..acks_per_step {
-                world.append();
-                assert_ne!(world.demand(), Demand::Nothing);
-                let grant = world.claim(limits::LEASE_DEFAULT_MS);
-                world.ack(&grant);
-            }
-            let micros = started.elapsed().as_secs_f64() * 1e6 / f64::from(acks_per_step);
-            println!("up to ack {:>7}: {micros:.1} µs each", step * acks_per_step);
-            micros
-        })
-        .collect();
-    let (first, last) = (steps[0], steps[steps.len() - 1]);
+    let turns: u32 = if is_large { 1_000 } else { 100 };
+    let take_turn = |world: &mut World| {
+        let started = Instant::now();
+        for _ in 0..ACKS_PER_TURN {
+            world.append();
+            assert_ne!(world.demand(), Demand::Nothing);
+            let grant = world.claim(limits::LEASE_DEFAULT_MS);
+            world.ack(&grant);
+        }
+        started.elapsed().as_secs_f64() * 1e6 / f64::from(turns * ACKS_PER_TURN)
+    };
+    let (mut new, mut old) = (World::new(), World::new());
+    for _ in 0..9 * turns {
+        take_turn(&mut old);
+    }
+    // The first and the last tenth take turns, so a change of the machine's speed affects both.
+    let (mut first, mut last) = (0.0, 0.0);
+    for _ in 0..turns {
+        first += take_turn(&mut new);
+        last += take_turn(&mut old);
+    }
+    println!("an ack took {first:.1} µs in the first tenth, and {last:.1} µs in the last");
     assert!(last < 1.5 * first, "{first:.1} µs grew to {last:.1} µs");
 }
 

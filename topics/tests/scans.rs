@@ -256,7 +256,8 @@ fn the_time_of_an_ack_does_not_grow_within_a_million_acks() {
         last += take_turn(&mut old);
     }
     println!("an ack took {first:.1} µs in the first tenth, and {last:.1} µs in the last");
-    assert!(last < 1.5 * first, "{first:.1} µs grew to {last:.1} µs");
+    // The usual ratio is 1.3. It would be 19 if the time were proportional to the earlier acks.
+    assert!(last < 2.0 * first, "{first:.1} µs grew to {last:.1} µs");
 }
 
 /// There is always a live lease, so the group always has a deadline to find.

@@ -41,7 +41,8 @@ pub fn redrive(batch: &mut Batch, at: ApplyContext, command: &Redrive) -> storag
 }
 
 /// Returns the first letter of the command that can no longer return, although its group will not
-/// deliver its message either. A cancel or an ack leaves such a letter, but a reset does not.
+/// deliver its message either. That happens if its message ends again after a reset, or a cancel
+/// ends its family.
 pub fn ended_letter(read: &dyn Read, command: &Redrive) -> storage::Result<Option<DeadLetterId>> {
     for letter in &command.letters {
         let (topic, DeadLetterId { partition, offset }) = (command.topic_id, *letter);

@@ -45,6 +45,10 @@ pub struct StoredAnswer {
     /// below `Feature::KeysByLeaseTime.version()`.
     #[prost(uint64, tag = "6")]
     pub lease_time: LeaseTimeMs,
+    /// The counts of the request's signals and cancels, which replace the planned ones in `answer`.
+    /// Empty before `Feature::StoredCounts`.
+    #[prost(uint64, repeated, tag = "7")]
+    pub reached: Vec<u64>,
 }
 
 impl StoredAnswer {
@@ -57,6 +61,7 @@ impl StoredAnswer {
             index: self.index,
             answer: self.answer.clone(),
             messages: self.messages.clone(),
+            reached: self.reached.clone(),
         })
     }
 
@@ -128,6 +133,10 @@ pub(super) fn store(
         lease_time: match Feature::KeysByLeaseTime.is_in(context.apply_version) {
             true => context.lease_time,
             false => 0,
+        },
+        reached: match Feature::StoredCounts.is_in(context.apply_version) {
+            true => results.iter().filter_map(CommandResult::reached).collect(),
+            false => Vec::new(),
         },
     };
     batch.put(record_key, record.encode_to_vec());

@@ -22,7 +22,7 @@ use super::{ApplyFailure, Results, WriteEarly, first_unmet, run_all};
 use crate::limits::APPLY_MEMORY_MAX_BYTES;
 
 /// Checks the expectations of the parts, and runs their commands and then those of the envelope.
-/// The only result has the messages of all commands.
+/// The first result has the messages of all commands. Only those of signals and cancels follow.
 pub(super) fn run(
     batch: &mut Batch,
     context: &mut EntryContext,
@@ -60,7 +60,7 @@ pub(super) fn run(
     let own = may_be_refused(envelope).then_some(staged.parts);
     let last_refusable = own.or(last_refusable);
     let mut savepoint = last_refusable.map(|_| batch.savepoint());
-    let (mut messages, mut first) = (Vec::new(), 0);
+    let (mut messages, mut counts, mut first) = (Vec::new(), Vec::new(), 0);
     for number in 0..=staged.parts {
         let is_staged = number < staged.parts;
         if is_staged && savepoint.is_none() && batch.size_bytes() > APPLY_MEMORY_MAX_BYTES {
@@ -80,7 +80,10 @@ pub(super) fn run(
             results = Err(rejection);
         }
         match results {
-            Ok(results) => add_messages(&mut messages, results),
+            Ok(results) => {
+                counts.extend(results.iter().filter(|of| of.reached().is_some()).cloned());
+                add_messages(&mut messages, results);
+            }
             Err(rejection) => {
                 if let Some(savepoint) = savepoint {
                     batch.rollback(savepoint);
@@ -92,7 +95,8 @@ pub(super) fn run(
             batch.release(savepoint);
         }
     }
-    Ok(Ok(vec![CommandResult::Written(messages)]))
+    counts.insert(0, CommandResult::Written(messages));
+    Ok(Ok(counts))
 }
 
 /// The `Redrive`s of an envelope. Those after the last part that can be undone are checked early.

@@ -23,7 +23,7 @@ use storage::{Batch, Durability, Engine};
 use types::ErrorCode;
 use types::command::{
     APPLY_VERSION, AdvanceSequence, Audit, AuditSection, Change, Command, CommandKind,
-    CompareDigest, DeleteRange, Entry, Envelope, Expectation, RegisterNode, RequireVersion,
+    CompareDigest, DeleteRange, Entry, Envelope, Expectation, Notify, RegisterNode, RequireVersion,
     RouteTarget, RowEvent, Write,
 };
 use types::ids::Version;
@@ -437,6 +437,19 @@ fn since_version_3_a_key_outlives_a_jump_of_the_wall_clock() {
         assert_eq!(at(3, 2 * DAY, "a"), !outlives, "version {apply_version}");
         // A day later by both clocks, the key has expired in every version.
         assert!(at(DAY + 3, 4 * DAY, "a"));
+    }
+}
+
+#[test]
+fn since_version_14_a_key_keeps_the_counts_of_cancels() {
+    for (apply_version, expected) in [(13, vec![]), (14, vec![0])] {
+        let cancel = envelope(vec![CommandKind::Notify(Notify::default()).into()]);
+        let twice = Entry {
+            apply_version,
+            ..entry(1, vec![cancel.idempotent("a", "request"); 2])
+        };
+        let outcomes = State::default().try_apply(&twice).unwrap();
+        assert!(matches!(&outcomes[1], Outcome::Replayed(again) if again.reached == expected));
     }
 }
 

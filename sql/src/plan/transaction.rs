@@ -12,6 +12,7 @@ mod relayed;
 pub(super) mod reshaped;
 pub(super) mod set_constraints;
 mod spill;
+mod subjects;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

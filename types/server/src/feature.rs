@@ -237,4 +237,6 @@ features! {
     NewExpressions = 14,
     /// `Redrive` is refused if an earlier command of its envelope has ended one of its letters.
     EndedLetters = 14,
+    /// A stored response has the counts of its signals and cancels.
+    StoredCounts = 14,
 }

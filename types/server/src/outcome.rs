@@ -35,6 +35,8 @@ pub struct Replayed {
     pub answer: Bytes,
     /// The messages that the request appended.
     pub messages: Vec<AppendedRange>,
+    /// Each [`CommandResult::Reached`] of the request, if it was stored.
+    pub reached: Vec<u64>,
 }
 
 /// The reason why an Envelope was rejected.
@@ -123,6 +125,16 @@ pub enum CommandResult {
     Reached(u64),
     /// Result of all other commands.
     Done,
+}
+
+impl CommandResult {
+    /// Returns the number of messages that a signal or a cancel has reached.
+    pub fn reached(&self) -> Option<u64> {
+        match self {
+            CommandResult::Reached(count) => Some(*count),
+            _ => None,
+        }
+    }
 }
 
 /// A lease on messages of one partition.

@@ -142,6 +142,82 @@ async fn a_signal_belongs_to_its_transaction_and_has_limits() {
     }
 }
 
+/// Returns the numbers of the signals and cancels in a response.
+fn counts(reply: &Reply) -> Vec<u64> {
+    let results = reply.results().iter();
+    let counted = results.filter(|of| of["schema"][0]["name"] == "messages");
+    let number = |of: &Value| of["rows"][0][0].as_str().unwrap().parse().unwrap();
+    counted.map(number).collect()
+}
+
+#[tokio::test]
+async fn a_count_includes_the_earlier_statements_of_its_transaction() {
+    let own = chat().await;
+    own.given(&["CREATE TABLE {ns}.large (id INT PRIMARY KEY, text TEXT)"])
+        .await;
+    let (root, agent) = (&own.root, &own.agent);
+    let publish = |key: &str| format!("PUBLISH INTO {{ns}}.work VALUES ('{key}', '1')");
+    let cancel = |key: &str| format!("CANCEL {{ns}}.work KEY '{key}'");
+    let signal = |key: &str| format!("SIGNAL {{ns}}.work KEY '{key}' NAME 'go'");
+    let of_alice = format!("{} FOR USER {}", cancel("7"), own.alice.name);
+    let ack = format!("ACK {}", lease(agent, &own.ns).await);
+    root.ok(&own.sql(&publish("dead"))).await;
+    let reject = format!("NACK {} WITH (reject = true)", lease(agent, &own.ns).await);
+    agent.ok(&reject).await;
+    let ask = "INSERT INTO {ns}.asked VALUES (1, 'row'), (2, 'row'), (3, 'other')".to_owned();
+    let large =
+        "INSERT INTO {ns}.large SELECT n, repeat('x', 1 << 20) FROM generate_series(1, 5) n";
+    let statements = [
+        (ack, None),
+        (of_alice, Some(0)),
+        ("REDRIVE {ns}.dead".to_owned(), None),
+        (cancel("dead"), Some(1)),
+        (cancel("dead"), Some(0)),
+        (signal("new"), Some(0)),
+        (publish("new"), None),
+        (ask, None),
+        (large.to_owned(), None),
+        (signal("new"), Some(1)),
+        (cancel("row") + " FOR USER root", Some(2)),
+        (cancel("new"), Some(1)),
+        (signal("new"), Some(0)),
+    ];
+    let expected: Vec<u64> = statements.iter().filter_map(|(_, count)| *count).collect();
+    let statements = statements.map(|(sql, _)| own.sql(&sql));
+
+    let (open, mut found) = (Open::begin(root).await, Vec::new());
+    for sql in &statements {
+        found.extend(counts(&open.sql(sql).await));
+    }
+    assert_eq!(found, expected);
+    let undone = format!("SAVEPOINT s; {}; ROLLBACK TO s", publish("late"));
+    open.sql(&own.sql(&undone)).await.results();
+    root.ok(&own.sql(&publish("late"))).await;
+    assert_eq!(counts(&open.sql(&own.sql(&cancel("late"))).await), [1]);
+    open.sql("ROLLBACK").await.results();
+    // A reset depends on the signal's step, and on the offset of another key's message.
+    let reset = "RESET CONSUMER GROUP 'g' ON {ns}.work PARTITION 0 TO";
+    let (step, other, late) = (signal("late"), publish("other"), cancel("late"));
+    for (to, count) in [(0, 1), (4, 0)] {
+        let sql = format!("BEGIN; {step}; {other}; {reset} {to}; {late}; ROLLBACK");
+        assert_eq!(counts(&root.sql(&own.sql(&sql)).await), [1, count]);
+    }
+
+    let all = format!("BEGIN; {}", statements.join("; "));
+    assert_eq!(
+        counts(&root.sql(&format!("{all}; ROLLBACK")).await),
+        expected
+    );
+    let (all, key) = (
+        format!("{all}; COMMIT"),
+        [("Idempotency-Key", own.ns.as_str())],
+    );
+    for _ in 0..2 {
+        let reply = root.sql_on(root.api().next_url(), &all, &key).await;
+        assert_eq!(counts(&reply), expected);
+    }
+}
+
 #[tokio::test]
 async fn signals_cancels_and_sleeps_end_long_polls_on_every_node() {
     let cluster = Cluster::start_with(3, &[("DUET_LONG_POLL_MAX_SECONDS", "60")]).await;

@@ -25,6 +25,7 @@ mod describe;
 mod direct;
 mod evaluate;
 mod execute;
+mod forecast;
 mod hold_temporary;
 pub mod inject;
 mod inspect;

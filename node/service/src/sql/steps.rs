@@ -6,10 +6,10 @@ use std::pin::pin;
 use raft::ProposeError;
 use sql::query::params;
 use sql::statement::ShowCancelled;
-use sql::{Answer, Plan, Statement};
+use sql::{Answer, Plan, Statement, Transaction};
 use storage::keys::steps::last_cancel;
 use topics::groups;
-use types::command::{Command, CommandKind};
+use types::command::{APPLY_VERSION, Command, CommandKind};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::value::Value;
@@ -19,7 +19,7 @@ use wire::results::ResultSet;
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
 use super::values::render;
-use super::{SqlService, step_rows};
+use super::{SqlService, forecast, step_rows};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::View;
 
@@ -69,13 +69,15 @@ pub(super) async fn show_cancelled(
     }
 }
 
-/// Gives a planned SIGNAL or CANCEL the count of the latest state. If it reaches nothing, there
-/// is nothing to commit, except in a transaction, which may append the message itself.
+/// Gives a planned SIGNAL or CANCEL the count that it would have if it committed now, after the
+/// statements in `earlier`. If it reaches nothing, there is nothing to commit, except in a
+/// transaction.
 pub(super) async fn count_reached(
     cx: &RequestContext<'_>,
     at: usize,
     evaluated: &mut Evaluated,
     in_transaction: bool,
+    earlier: Option<&Transaction>,
 ) -> Result<()> {
     let commands = &evaluated.plan.commands;
     let notify = commands.iter().find_map(|command| match &command.kind {
@@ -86,14 +88,17 @@ pub(super) async fn count_reached(
         return Ok(());
     };
     let (service, user) = (cx.service, &cx.caller()?.user);
-    let state = service.consensus.local_view().state;
+    let (view, raft) = (service.consensus.local_view(), service.consensus.raft());
+    let version = raft.common_apply_version().unwrap_or(APPLY_VERSION);
+    let (now, earlier) = (raft.now(), earlier.map(|of| of.commands_before(&notify)));
+    let earlier = earlier.into_iter().flatten();
     // This may read thousands of messages.
-    let count = async move { groups::reached(&*state, &notify) };
+    let count = async move { forecast::reached(view, (version, now), earlier, &notify) };
     let count = service
         .threads
         .run(user, cx.call.deadline.at(), count)
         .await?;
-    let count = service.consensus.stored(count)??;
+    let count = service.consensus.planned(count)?;
     if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
         evaluated.plan = Plan::nothing(Answer::done(""));
     }
@@ -102,8 +107,7 @@ pub(super) async fn count_reached(
 }
 
 /// Replaces the planned results of WAIT, SIGNAL and CANCEL with those of apply. `results` begin
-/// with that of the statement at `first`. Apply returns no counts for an envelope that is too
-/// large for a log entry, so those stay as planned.
+/// with that of the statement at `first`.
 pub(super) fn fill_in(
     cx: &RequestContext<'_>,
     first: usize,

@@ -442,7 +442,10 @@ impl<'c, 'a> Committer<'c, 'a> {
                     }
                 };
             } else if statement.notifies() {
-                let count = steps::count_reached(self.cx, at, &mut evaluated, unit.transaction);
+                // Apply counts for a unit that commits.
+                let earlier = (!unit.commits).then_some(&changes.transaction);
+                let count =
+                    steps::count_reached(self.cx, at, &mut evaluated, unit.transaction, earlier);
                 Box::pin(count).await.map_err(at_this)?;
             }
             let Evaluated { plan, result } = evaluated;

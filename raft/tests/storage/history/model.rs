@@ -249,6 +249,7 @@ impl Model {
                 index,
                 answer: request.answer.clone(),
                 messages: written.flatten().collect(),
+                reached: Vec::new(),
             },
             wall_time: self.wall_time,
         };

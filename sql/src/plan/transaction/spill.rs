@@ -17,6 +17,7 @@ use types::command::{Command, Envelope, Expectation};
 use types::ids::TableId;
 use types::{Error, ErrorCode};
 
+use super::subjects::{self, Subject};
 use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands, writes};
 use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use crate::plan::draft::{Plan, Size};
@@ -54,6 +55,8 @@ pub struct Spill {
     size: Size,
     /// See [`defined_tables`].
     defined: BTreeSet<TableId>,
+    /// The subjects of each part, as long as a signal or a cancel may follow.
+    pub(super) subjects: Vec<Arc<[Subject]>>,
     /// What remains of the parts after a rollback, see [`after_rollback`].
     numbers: (Vec<Expectation>, Vec<Command>),
 }
@@ -170,6 +173,7 @@ impl Spill {
             counts: (0, 0),
             size: Size::default(),
             defined: BTreeSet::new(),
+            subjects: Vec::new(),
             numbers: (Vec::new(), Vec::new()),
         }
     }
@@ -177,14 +181,16 @@ impl Spill {
     /// Returns the plans in their order, as envelopes with only expectations and commands. Each
     /// step blocks on the disk.
     pub fn parts(&self) -> impl Iterator<Item = storage::Result<Envelope>> {
-        (0..self.parts).map(|number| {
-            let key = self.part_key(number);
-            let bytes = self.stored.as_ref().map(|stored| stored.get(&key));
-            let bytes = bytes.transpose()?.flatten().map(Bytes::from);
-            let part = bytes.and_then(|bytes| Envelope::decode(bytes).ok());
-            part.ok_or_else(|| storage::Error::Corrupt {
-                what: format!("part {number} of a large transaction"),
-            })
+        (0..self.parts).map(|number| self.part(number))
+    }
+
+    pub(super) fn part(&self, number: u32) -> storage::Result<Envelope> {
+        let key = self.part_key(number);
+        let bytes = self.stored.as_ref().map(|stored| stored.get(&key));
+        let bytes = bytes.transpose()?.flatten().map(Bytes::from);
+        let part = bytes.and_then(|bytes| Envelope::decode(bytes).ok());
+        part.ok_or_else(|| storage::Error::Corrupt {
+            what: format!("part {number} of a large transaction"),
         })
     }
 
@@ -237,6 +243,9 @@ impl Spill {
         })?;
         let numbers = after_rollback(&part.expectations, &part.commands);
         self.defined.extend(defined_tables(None, &part.commands));
+        if size.counted() <= PLAN_MAX_BYTES {
+            self.subjects.push(subjects::all_of(&part.commands));
+        }
         self.numbers.0.extend(numbers.0);
         self.numbers.1.extend(numbers.1);
         self.counts.0 += part.expectations.len();

@@ -87,6 +87,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         messages: Vec::new(),
         wall_time: 5,
         lease_time: 6,
+        reached: vec![2],
     };
     let tail = [2_u64, 9, 100, 1, 1].map(u64::to_be_bytes).concat();
     let cursor = [0x08, 3, 0x10, 5, 0x18, 2, 0x20, 1, 0x28, 4];

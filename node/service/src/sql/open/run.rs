@@ -241,7 +241,9 @@ impl InTransaction<'_, '_> {
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         } else if statement.notifies() {
-            Box::pin(steps::count_reached(self.cx, at, &mut evaluated, true)).await?;
+            let earlier = Some(&open.changes);
+            let count = steps::count_reached(self.cx, at, &mut evaluated, true, earlier);
+            Box::pin(count).await?;
         }
         let Evaluated {
             mut plan,

@@ -68,7 +68,7 @@ impl Committer<'_, '_> {
 
     /// Stops with the stored results if an earlier request has committed the unit.
     fn stop_if_replayed(&mut self, unit: &Unit<'_>, view: &View) -> Step {
-        let replay = self.replay(view, unit.last(), unit.statements.len());
+        let replay = self.replay(view, unit);
         match replay.map_err(|error| unit.failed(error))? {
             Some(results) => Err(Stop::Done(results)),
             None => Ok(()),
@@ -163,7 +163,7 @@ impl Committer<'_, '_> {
                 filled.map_err(|error| unit.failed(error.maybe_applied()))?;
                 self.applied(planned, &applied).await
             }
-            Outcome::Replayed(replayed) => self.replayed(&replayed, unit.statements.len()),
+            Outcome::Replayed(replayed) => self.replayed(&replayed, unit),
             Outcome::Rejected(Rejection::Refused { command, error }) => {
                 let at = unit.first + planned.statement_of(command);
                 return Err(Stop::Failed(at.min(unit.last()), error.into()));

@@ -7,7 +7,7 @@ use sql::purges::ANYBODY;
 use sql::{Answer, Statement};
 use types::Result;
 use types::command::Idempotency;
-use types::outcome::{Outcome, Replayed};
+use types::outcome::{CommandResult, Outcome, Replayed};
 use types::schema::Role;
 use wire::results::{DataType, ResultSet};
 
@@ -15,6 +15,7 @@ use super::{Committer, Unit};
 use crate::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
 use crate::requests::call::key_reused;
 use crate::sql::context::StatementResult;
+use crate::sql::steps;
 use crate::sql::values::render;
 use crate::state::consensus::View;
 
@@ -98,14 +99,13 @@ impl Committer<'_, '_> {
     pub(super) fn replay(
         &self,
         view: &View,
-        last: usize,
-        statements: usize,
+        unit: &Unit<'_>,
     ) -> Result<Option<Vec<StatementResult>>> {
         let Some(key) = &self.cx.call.idempotency_key else {
             return Ok(None);
         };
         let service = self.cx.service;
-        let ordinal = u32::try_from(last).unwrap_or(u32::MAX);
+        let ordinal = u32::try_from(unit.last()).unwrap_or(u32::MAX);
         let now = service.consensus.raft().now();
         let caller = self.cx.caller()?;
         let found = idempotency::lookup(&*view.state, &caller.user, key, ordinal, now);
@@ -114,7 +114,7 @@ impl Committer<'_, '_> {
         };
         service.accounts.check_own(&*view.state, caller, &record)?;
         match record.answer_to(&self.request_hash()) {
-            Outcome::Replayed(replayed) => self.replayed(&replayed, statements).map(Some),
+            Outcome::Replayed(replayed) => self.replayed(&replayed, unit).map(Some),
             _ => Err(key_reused()),
         }
     }
@@ -124,7 +124,7 @@ impl Committer<'_, '_> {
     pub(super) fn replayed(
         &self,
         replayed: &Replayed,
-        statements: usize,
+        unit: &Unit<'_>,
     ) -> Result<Vec<StatementResult>> {
         let stored = String::from_utf8(replayed.answer.to_vec()).unwrap_or_default();
         let results = if stored.is_empty() {
@@ -135,10 +135,14 @@ impl Committer<'_, '_> {
                     result_lost: true,
                     ..result
                 };
-                statements
+                unit.statements.len()
             ]
         } else {
-            render::from_stored(&stored).map_err(types::Error::maybe_applied)?
+            let mut results = render::from_stored(&stored).map_err(types::Error::maybe_applied)?;
+            let counts = replayed.reached.iter().copied().map(CommandResult::Reached);
+            steps::fill_in(self.cx, unit.first, &Vec::from_iter(counts), &mut results)
+                .map_err(types::Error::maybe_applied)?;
+            results
         };
         self.with_receipt(results, replayed.index, &replayed.messages)
     }

@@ -92,7 +92,8 @@ pub struct Transaction {
 #[derive(Clone, Debug)]
 pub struct Mark {
     expectations: usize,
-    commands: usize,
+    /// Number of the commands before this point.
+    pub commands: usize,
     deferred: usize,
     reshaped: usize,
     check_times: Arc<CheckTimes>,

@@ -219,6 +219,46 @@ async fn a_count_includes_the_earlier_statements_of_its_transaction() {
 }
 
 #[tokio::test]
+async fn repeated_counts_follow_savepoints_other_clients_and_dead_letters() {
+    let own = chat().await;
+    own.given(&["CREATE CONSUMER GROUP 'g' ON {ns}.dead WITH (ordered_by_key = true)"])
+        .await;
+    let publish = own.sql("PUBLISH INTO {ns}.work VALUES ('k', '1')");
+    let cancel = own.sql("CANCEL {ns}.work KEY 'k'");
+    let signal = own.sql("SIGNAL {ns}.work KEY 'k' NAME 'go'");
+    let open = Open::begin(&own.root).await;
+    let run = async |sql: &str| counts(&open.sql(sql).await);
+    // After a few of these, the transaction keeps its batch.
+    let pairs = format!("{publish}; {cancel};").repeat(20);
+    assert_eq!(run(&pairs).await, [1; 20]);
+    let undone = format!("SAVEPOINT s; {publish}; {signal}; ROLLBACK TO s; {publish}; {publish}");
+    assert_eq!(run(&format!("{undone}; {cancel}")).await, [1, 2]);
+    assert_eq!(run(&signal).await, [0]);
+    open.sql("ROLLBACK").await.results();
+
+    let open = Open::begin(&own.root).await;
+    let run = async |sql: &str| counts(&open.sql(sql).await);
+    let of_alice = format!("KEY 7 FOR USER {}", own.alice.name);
+    let (message, ns) = (lease(&own.agent, &own.ns).await, &own.ns);
+    let ended = format!(
+        "CANCEL {ns}.work {of_alice}; NACK {message} WITH (reject = true);
+        CANCEL {ns}.dead {of_alice}"
+    );
+    assert_eq!(
+        run(&ended).await,
+        [1, 0],
+        "a cancelled job leaves no letter"
+    );
+    let signals = format!("{signal};").repeat(20);
+    assert_eq!(run(&signals).await, [0; 20]);
+    own.root.ok(&publish).await;
+    assert_eq!(run(&signal).await, [1]);
+    let consume = format!("CONSUME FROM {ns}.work GROUP 'g' LIMIT 1");
+    let leased = format!("{signals} {consume}; {cancel}; {cancel}");
+    assert_eq!(run(&leased).await, [1; 22], "a leased job counts again");
+}
+
+#[tokio::test]
 async fn signals_cancels_and_sleeps_end_long_polls_on_every_node() {
     let cluster = Cluster::start_with(3, &[("DUET_LONG_POLL_MAX_SECONDS", "60")]).await;
     let (root, urls) = (cluster.root().await, cluster.urls());

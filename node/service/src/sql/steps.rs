@@ -18,8 +18,9 @@ use wire::results::ResultSet;
 
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
+use super::forecast::Forecast;
 use super::values::render;
-use super::{SqlService, forecast, step_rows};
+use super::{SqlService, step_rows};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::View;
 
@@ -77,7 +78,7 @@ pub(super) async fn count_reached(
     at: usize,
     evaluated: &mut Evaluated,
     in_transaction: bool,
-    earlier: Option<&Transaction>,
+    (forecast, earlier): (&mut Forecast, Option<&Transaction>),
 ) -> Result<()> {
     let commands = &evaluated.plan.commands;
     let notify = commands.iter().find_map(|command| match &command.kind {
@@ -90,15 +91,12 @@ pub(super) async fn count_reached(
     let (service, user) = (cx.service, &cx.caller()?.user);
     let (view, raft) = (service.consensus.local_view(), service.consensus.raft());
     let version = raft.common_apply_version().unwrap_or(APPLY_VERSION);
-    let (now, earlier) = (raft.now(), earlier.map(|of| of.commands_before(&notify)));
-    let earlier = earlier.into_iter().flatten();
+    let count = std::mem::take(forecast).count((&view, (version, raft.now())), earlier, notify);
     // This may read thousands of messages.
-    let count = async move { forecast::reached(view, (version, now), earlier, &notify) };
-    let count = service
-        .threads
-        .run(user, cx.call.deadline.at(), count)
-        .await?;
-    let count = service.consensus.planned(count)?;
+    let count = async move { count() };
+    let counted = service.threads.run(user, cx.call.deadline.at(), count);
+    let (count, next) = service.consensus.planned(counted.await?)?;
+    *forecast = next;
     if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
         evaluated.plan = Plan::nothing(Answer::done(""));
     }

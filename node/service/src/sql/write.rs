@@ -444,6 +444,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             } else if statement.notifies() {
                 // Apply counts for a unit that commits.
                 let earlier = (!unit.commits).then_some(&changes.transaction);
+                let earlier = (&mut **changes.forecast.get_or_insert_default(), earlier);
                 let count =
                     steps::count_reached(self.cx, at, &mut evaluated, unit.transaction, earlier);
                 Box::pin(count).await.map_err(at_this)?;

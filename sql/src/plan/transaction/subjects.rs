@@ -7,11 +7,10 @@ use storage::keys::Kind;
 use types::command::{
     Command, CommandKind, Notify, Publish, Published, RouteTarget, RowEvent, Write,
 };
-use types::ids::TopicId;
 
 use super::Transaction;
 
-/// The hash of a topic and a message key.
+/// The hash of a message key. It ignores the topic, because a dead letter takes its key to another.
 pub(super) type Subject = u64;
 
 /// The subject of a command that can affect the messages of any key, such as an ack.
@@ -29,10 +28,7 @@ impl Transaction {
         &self,
         notify: &Notify,
     ) -> impl Iterator<Item = storage::Result<Vec<Command>>> + Send + use<> {
-        let (spill, own) = (
-            self.spilled().cloned(),
-            subject(notify.topic_id, &notify.key),
-        );
+        let (spill, own) = (self.spilled().cloned(), subject(&notify.key));
         let parts = spill.as_ref().map(|spill| spill.subjects.clone());
         let parts = parts.unwrap_or_default();
         let has = |part: &[Subject], subject: Subject| part.binary_search(&subject).is_ok();
@@ -46,6 +42,13 @@ impl Transaction {
             Some(part.map(|part| select(&part.commands, wanted)))
         });
         on_disk.chain([Ok(last)])
+    }
+
+    /// Same as [`Transaction::commands_before`] for all keys, from the command with the number
+    /// `first` on. Returns `None` if some commands are on disk.
+    pub fn commands_from(&self, first: usize) -> Option<Vec<Command>> {
+        let commands = self.commands.get(first..).filter(|_| self.spill.is_none());
+        Some(select(commands?, |_| true))
     }
 }
 
@@ -101,7 +104,7 @@ fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
             let mut keys = ranges.chain(write.changes.iter().map(|change| &change.key));
             keys.any(|key| !is_of_rows(key)).then_some(ANY)
         }
-        Notify(cancel) if cancel.signal.is_none() => Some(subject(cancel.topic_id, &cancel.key)),
+        Notify(cancel) if cancel.signal.is_none() => Some(subject(&cancel.key)),
         Notify(_) | StoreStep(_) => Some(STEP),
         Publish(_) | Fence(_) | Audit(_) | AdvanceSequence(_) | UseBytes(_) | CountMessages(_)
         | RequireVersion(_) | Relay(_) => None,
@@ -137,13 +140,12 @@ fn is_of_rows(key: &[u8]) -> bool {
 }
 
 fn of_message(event: &RowEvent, target: &RouteTarget) -> Subject {
-    let key = target.key.as_deref().unwrap_or(&event.message_key);
-    subject(target.topic_id, key)
+    subject(target.key.as_deref().unwrap_or(&event.message_key))
 }
 
 /// Two keys with the same hash only make a selection larger.
-fn subject(topic: TopicId, key: &str) -> Subject {
+fn subject(key: &str) -> Subject {
     let mut hasher = DefaultHasher::new();
-    (topic, key).hash(&mut hasher);
+    key.hash(&mut hasher);
     hasher.finish()
 }

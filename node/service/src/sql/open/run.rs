@@ -96,6 +96,7 @@ impl InTransaction<'_, '_> {
             return Err(ended_by_dba().into());
         }
         if let Some(open) = self.entered.held.as_deref_mut().and_then(Option::as_mut) {
+            open.forecast.expire();
             open.last_query = self.cx.running.text();
             open.last_acts_as = self.cx.running.acts_as();
             open.sequences.remember(&self.cx.call.session.numbers);
@@ -123,6 +124,7 @@ impl InTransaction<'_, '_> {
         // If this request is cancelled, its client does not know which changes were made. The
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
+        let index = open.index;
         let result = match class {
             Class::Control(Control::Commit) => {
                 let copies = std::mem::take(&mut open.copies);
@@ -173,6 +175,8 @@ impl InTransaction<'_, '_> {
                 self.evaluate_in(at, open).await
             }
         };
+        let has_moved = open.index != index;
+        open.forecast.follow(&self.cx.statements[at], has_moved);
         open.failed = result.is_err();
         if open.failed {
             open.release_failed();
@@ -241,7 +245,7 @@ impl InTransaction<'_, '_> {
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         } else if statement.notifies() {
-            let earlier = Some(&open.changes);
+            let earlier = (&mut open.forecast, Some(&open.changes));
             let count = steps::count_reached(self.cx, at, &mut evaluated, true, earlier);
             Box::pin(count).await?;
         }

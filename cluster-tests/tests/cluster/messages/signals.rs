@@ -231,8 +231,9 @@ async fn repeated_counts_follow_savepoints_other_clients_and_dead_letters() {
     // After a few of these, the transaction keeps its batch.
     let pairs = format!("{publish}; {cancel};").repeat(20);
     assert_eq!(run(&pairs).await, [1; 20]);
-    let undone = format!("SAVEPOINT s; {publish}; {signal}; ROLLBACK TO s; {publish}; {publish}");
-    assert_eq!(run(&format!("{undone}; {cancel}")).await, [1, 2]);
+    let other = own.sql("PUBLISH INTO {ns}.work VALUES ('other', '1')");
+    let undone = format!("SAVEPOINT s; {publish}; {signal}; ROLLBACK TO s; {other}");
+    assert_eq!(run(&format!("{undone}; {cancel}")).await, [1, 0]);
     assert_eq!(run(&signal).await, [0]);
     open.sql("ROLLBACK").await.results();
 

@@ -22,14 +22,14 @@ use crate::state::consensus::View;
 /// Lists of commands, in order.
 type Commands = Box<dyn Iterator<Item = storage::Result<Vec<Command>>> + Send>;
 
-/// What the counts of a transaction pass on to the next one.
+/// The state that a transaction keeps between the counts of its signals and cancels.
 #[derive(Default)]
 pub(super) struct Forecast {
-    /// Log index of the state on which they were made.
+    /// Log index of the committed state on which the last batch was built.
     index: LogIndex,
     /// True if the client cannot have seen a later state.
     is_fresh: bool,
-    /// Size of the commands that they have applied and thrown away.
+    /// Size of the commands that earlier counts have applied to batches which they did not keep.
     wasted_bytes: usize,
     /// A batch with all of the transaction's first commands, and their number.
     kept: Option<(Draft, usize)>,
@@ -41,8 +41,8 @@ impl Forecast {
         self.is_fresh = false;
     }
 
-    /// Expires unless a statement has shown nothing of a later state. `has_moved` is true if its
-    /// transaction has moved to one.
+    /// Expires the forecast if this statement can have shown a later commit to the client.
+    /// `has_moved` is true if the transaction took a later snapshot during the statement.
     pub fn follow(&mut self, statement: &Statement, has_moved: bool) {
         self.is_fresh &= match statement {
             Statement::ExecuteAs(execute) => return self.follow(&execute.statement, has_moved),
@@ -92,7 +92,8 @@ impl Forecast {
         }
     }
 
-    /// Returns a batch for all commands and those that it lacks, if that is worth its cost.
+    /// Returns a batch to keep, and the commands that it still lacks. Returns `None` while it is
+    /// cheaper to apply only the commands of one key.
     fn complete(&mut self, view: &View, earlier: &Transaction) -> Option<(Draft, Vec<Command>)> {
         if self.index != view.index && !self.is_fresh {
             *self = Forecast::default();

@@ -442,7 +442,7 @@ impl<'c, 'a> Committer<'c, 'a> {
                     }
                 };
             } else if statement.notifies() {
-                // Apply counts for a unit that commits.
+                // A unit that commits needs no forecast, because apply returns its counts.
                 let earlier = (!unit.commits).then_some(&changes.transaction);
                 let earlier = (&mut **changes.forecast.get_or_insert_default(), earlier);
                 let count =

@@ -155,7 +155,10 @@ pub(super) struct Found {
 
 /// Returns the error for a search in a group that is indexing its messages.
 pub(super) fn still_indexing(group: &str) -> Error {
-    let message = format!("group \"{group}\" has not indexed all its messages yet; try again");
+    let message = format!(
+        "group \"{group}\" has not indexed all its messages yet; try again. If this transaction \
+         resets or creates the group, commit that first"
+    );
     Error::new(ErrorCode::Overloaded, message)
 }
 

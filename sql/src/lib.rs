@@ -16,7 +16,7 @@ pub mod recreate;
 pub use plan::{
     Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
     DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, LeftTimes, Load, LoadedRows,
-    Mark, NextExpiry, Plan, Planner, ReadAhead, ShownJobs, Spill, SpillSpace, StepInput,
+    Mark, NextExpiry, Plan, Planner, ReadAhead, Selection, ShownJobs, Spill, SpillSpace, StepInput,
     Transaction, after_rollback, attach_request, cover_until, default_isolation, defined_tables,
     every_user_params, job_answer, overlay, runs_query, session_defaults, skip_owner, steps_min,
 };

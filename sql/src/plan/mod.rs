@@ -83,7 +83,7 @@ pub use self::transaction::deferred::DeferredReference;
 pub use self::transaction::loaded_rows::LoadedRows;
 pub use self::transaction::loads::{Ahead, Load};
 pub use self::transaction::{
-    Mark, Spill, SpillSpace, Transaction, after_rollback, defined_tables, overlay,
+    Mark, Selection, Spill, SpillSpace, Transaction, after_rollback, defined_tables, overlay,
 };
 use self::transaction::{lock_table, locking, set_constraints};
 use self::user_types::{composite_types, domains, enum_types, type_cascade};

@@ -36,6 +36,7 @@ use self::deferred::{CheckTimes, DeferredReference};
 use self::read_set::ReadSet;
 use self::reshaped::Reshaped;
 pub use self::spill::{Spill, SpillSpace, defined_tables};
+pub use self::subjects::Selection;
 use super::draft::Plan;
 use super::unchanged::{key_unchanged, prefix_unchanged};
 use crate::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};

@@ -97,6 +97,7 @@ pub use queue::jobs::{Job, jobs};
 pub use queue::notify::{Cancelled, cancelled, is_redundant_cancel, notify, reached};
 pub use queue::options::options;
 pub use queue::pending::pending;
+pub use queue::reach::Reach;
 pub use queue::repair::unrepaired;
 pub use queue::tend::{tend, untended};
 pub use release::release;

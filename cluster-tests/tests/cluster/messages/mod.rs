@@ -3,6 +3,7 @@
 mod ack_repeats;
 mod children;
 mod consume_answers;
+mod counts;
 mod cron;
 mod deliveries;
 mod group_rules;

@@ -73,7 +73,7 @@ use crate::auth::access::Accounts;
 use crate::capacity::memory::{Pool, Responses};
 use crate::files::Buckets;
 use crate::jobs::JobService;
-use crate::limits::{CONVERSIONS_MAX, LONG_TEXTS_MAX, RESULTS_MAX_BYTES};
+use crate::limits::{CONVERSIONS_MAX, FORECASTS_MAX_BYTES, LONG_TEXTS_MAX, RESULTS_MAX_BYTES};
 use crate::requests::call::Caller;
 use crate::requests::counters::Metrics;
 use crate::state::consensus::{Consensus, View};
@@ -116,6 +116,8 @@ pub struct SqlService {
     streams: StatementThreads,
     activity: Activity,
     open: OpenTransactions,
+    /// The memory for the batches that [`forecast`] keeps.
+    forecasts: Shares,
     spills: Spills,
     stored_answers: stored_answers::StoredAnswers,
     locks: Locks,
@@ -164,6 +166,7 @@ impl SqlService {
             threads: Arc::new(threads),
             activity,
             open: OpenTransactions::new(locks.clone(), spills.clone(), roles.clone()),
+            forecasts: Shares::new(FORECASTS_MAX_BYTES),
             spills,
             sessions: LockSessions::new(consensus.clone(), locks.clone(), roles),
             locks,

@@ -18,7 +18,7 @@ use wire::results::ResultSet;
 
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
-use super::forecast::Forecast;
+use super::forecast::{Forecast, Question, Worker};
 use super::values::render;
 use super::{SqlService, step_rows};
 use crate::requests::call::CallFailure;
@@ -89,14 +89,22 @@ pub(super) async fn count_reached(
         return Ok(());
     };
     let (service, user) = (cx.service, &cx.caller()?.user);
-    let (view, raft) = (service.consensus.local_view(), service.consensus.raft());
-    let version = raft.common_apply_version().unwrap_or(APPLY_VERSION);
-    let count = std::mem::take(forecast).count((&view, (version, raft.now())), earlier, notify);
-    // This may read thousands of messages.
-    let count = async move { count() };
-    let counted = service.threads.run(user, cx.call.deadline.at(), count);
-    let (count, next) = service.consensus.planned(counted.await?)?;
-    *forecast = next;
+    let (consensus, role) = (&service.consensus, service.accounts.role(user));
+    let version = consensus.raft().common_apply_version();
+    let question = Question {
+        notify,
+        view: service.planning.counted(consensus.local_view()),
+        apply_version: version.unwrap_or(APPLY_VERSION),
+        now: consensus.raft().now(),
+    };
+    let worker = Worker {
+        threads: &service.threads,
+        consensus,
+        user,
+        deadline: cx.call.deadline.at(),
+        memory: service.forecasts.of(user, role),
+    };
+    let count = forecast.count(&worker, question, earlier).await?;
     if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
         evaluated.plan = Plan::nothing(Answer::done(""));
     }

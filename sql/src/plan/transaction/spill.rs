@@ -17,7 +17,7 @@ use types::command::{Command, Envelope, Expectation};
 use types::ids::TableId;
 use types::{Error, ErrorCode};
 
-use super::subjects::{self, Subject};
+use super::subjects::Summary;
 use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands, writes};
 use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use crate::plan::draft::{Plan, Size};
@@ -55,8 +55,8 @@ pub struct Spill {
     size: Size,
     /// See [`defined_tables`].
     defined: BTreeSet<TableId>,
-    /// The subjects of each part, as long as a signal or a cancel may follow.
-    pub(super) subjects: Vec<Arc<[Subject]>>,
+    /// One for each part, as long as a signal or a cancel may follow.
+    pub(super) summaries: Vec<Arc<Summary>>,
     /// What remains of the parts after a rollback, see [`after_rollback`].
     numbers: (Vec<Expectation>, Vec<Command>),
 }
@@ -173,7 +173,7 @@ impl Spill {
             counts: (0, 0),
             size: Size::default(),
             defined: BTreeSet::new(),
-            subjects: Vec::new(),
+            summaries: Vec::new(),
             numbers: (Vec::new(), Vec::new()),
         }
     }
@@ -224,8 +224,8 @@ impl Spill {
 
     fn add(&mut self, base: &Arc<dyn Snapshot>, part: &Envelope) -> Result<()> {
         let value = part.encode_to_vec();
-        let mut size = self.size;
-        size.add_encoded(value.len(), &part.commands);
+        let (mut size, bytes) = (self.size, value.len());
+        size.add_encoded(bytes, &part.commands);
         if size.counted() > TRANSACTION_MAX_BYTES {
             let message = format!(
                 "the transaction changes more than {TRANSACTION_MAX_BYTES} bytes; split it into \
@@ -244,7 +244,8 @@ impl Spill {
         let numbers = after_rollback(&part.expectations, &part.commands);
         self.defined.extend(defined_tables(None, &part.commands));
         if size.counted() <= PLAN_MAX_BYTES {
-            self.subjects.push(subjects::all_of(&part.commands));
+            let summary = Summary::of(self.counts.1, &part.commands, bytes);
+            self.summaries.push(summary);
         }
         self.numbers.0.extend(numbers.0);
         self.numbers.1.extend(numbers.1);

@@ -1,84 +1,158 @@
 //! Selects the commands of a transaction that decide which messages a signal or a cancel reaches.
+//!
+//! Costs are in units of the work to examine one command, change or message.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 use storage::keys::Kind;
 use types::command::{
     Command, CommandKind, Notify, Publish, Published, RouteTarget, RowEvent, Write,
 };
+use types::ids::TopicId;
 
 use super::Transaction;
 
-/// The hash of a message key. It ignores the topic, because a dead letter takes its key to another.
-pub(super) type Subject = u64;
+/// The hash of a message key or of a lease id.
+type Subject = u64;
 
-/// The subject of a command that can affect the messages of any key, such as an ack.
+/// The subject of a command that can affect the messages of any key, such as `CLEAR TOPIC`.
 const ANY: Subject = 0;
-/// The subject of a command that builds the index of a group again. Its effect depends on the
-/// offsets and steps of all messages.
-const INDEX: Subject = 1;
 /// The subject of a command that only stores a step.
-const STEP: Subject = 2;
+const STEP: Subject = 1;
+/// Number of the bytes on disk that cost as much to read as one command to examine.
+const BYTES_PER_COST: usize = 256;
+
+/// Parts of commands, each with the number of its command in the transaction.
+type Numbered = Vec<(usize, Command)>;
+
+/// Parts of a transaction's commands, in order. They have no rows.
+pub struct Selection {
+    /// The cost of finding them.
+    pub cost: usize,
+    /// Each step may block on the disk.
+    pub lists: Box<dyn Iterator<Item = storage::Result<Numbered>> + Send>,
+}
+
+impl Selection {
+    /// The cost of applying a command or a message.
+    pub const APPLY_COST: usize = 32;
+}
+
+/// Describes the commands of a part on disk.
+pub(super) struct Summary {
+    numbers: Range<usize>,
+    /// In ascending order.
+    subjects: Vec<Subject>,
+    /// The results of [`needs_all_beyond`].
+    needs_all_beyond: BTreeSet<Option<TopicId>>,
+    reading_cost: usize,
+    applying_cost: usize,
+}
+
+impl Summary {
+    pub fn of(first: usize, commands: &[Command], bytes: usize) -> Arc<Summary> {
+        let mut subjects: Vec<_> = kinds(commands).flat_map(subjects).collect();
+        let applying_cost = Selection::APPLY_COST * subjects.len();
+        subjects.sort_unstable();
+        subjects.dedup();
+        subjects.shrink_to_fit();
+        Arc::new(Summary {
+            numbers: first..first + commands.len(),
+            subjects,
+            needs_all_beyond: kinds(commands).filter_map(needs_all_beyond).collect(),
+            reading_cost: reading_cost(commands) + bytes / BYTES_PER_COST,
+            applying_cost,
+        })
+    }
+}
 
 impl Transaction {
-    /// Returns, in order, the parts of the commands so far that can change what `notify` reaches.
-    /// They have no rows. Each step of the iterator may block on the disk.
-    pub fn commands_before(
-        &self,
-        notify: &Notify,
-    ) -> impl Iterator<Item = storage::Result<Vec<Command>>> + Send + use<> {
-        let (spill, own) = (self.spilled().cloned(), subject(&notify.key));
-        let parts = spill.as_ref().map(|spill| spill.subjects.clone());
-        let parts = parts.unwrap_or_default();
-        let has = |part: &[Subject], subject: Subject| part.binary_search(&subject).is_ok();
-        let wants_all =
-            kinds(&self.commands).any(builds_index) || parts.iter().any(|part| has(part, INDEX));
-        let wanted = move |subject| wants_all || subject == ANY || subject == own;
-        let last = select(&self.commands, wanted);
-        let on_disk = (0..).zip(parts).filter_map(move |(number, part)| {
-            let is_wanted = wants_all || has(&part, ANY) || has(&part, own);
-            let part = spill.as_ref().filter(|_| is_wanted)?.part(number);
-            Some(part.map(|part| select(&part.commands, wanted)))
+    /// Returns the commands so far that can change what `notify` reaches. `leases` are those of its
+    /// jobs, or `None` if commands about other jobs matter too.
+    pub fn commands_for(&self, notify: &Notify, leases: Option<Vec<String>>) -> Selection {
+        let on_disk = (self.summaries().iter()).flat_map(|of| of.needs_all_beyond.iter().copied());
+        let mut topics = on_disk.chain(kinds(&self.commands).filter_map(needs_all_beyond));
+        let leases = leases.filter(|_| topics.all(|topic| topic == Some(notify.topic_id)));
+        let wanted = leases.map(|leases| {
+            let texts = leases.iter().chain([&notify.key]);
+            texts.map(|text| subject(text)).chain([ANY]).collect()
         });
-        on_disk.chain([Ok(last)])
+        self.select(0, wanted)
     }
 
-    /// Same as [`Transaction::commands_before`] for all keys, from the command with the number
-    /// `first` on. Returns `None` if some commands are on disk.
-    pub fn commands_from(&self, first: usize) -> Option<Vec<Command>> {
-        let commands = self.commands.get(first..).filter(|_| self.spill.is_none());
-        Some(select(commands?, |_| true))
+    /// Returns the commands for all keys, from that with the number `first` on.
+    pub fn commands_from(&self, first: usize) -> Selection {
+        self.select(first, None)
     }
-}
 
-/// Returns the subjects of commands, in ascending order.
-pub(super) fn all_of(commands: &[Command]) -> Arc<[Subject]> {
-    let mut all = Vec::new();
-    for kind in kinds(commands) {
-        all.extend(apart_from_messages(kind));
-        for (event, _) in kind.events() {
-            all.extend(event.targets.iter().map(|to| of_message(event, to)));
+    /// Returns the cost of finding and applying the commands for all keys.
+    pub fn cost_of_all_commands(&self) -> usize {
+        let on_disk = self.summaries().iter().filter(|of| of.applying_cost > 0);
+        let on_disk: usize = on_disk.map(|of| of.reading_cost + of.applying_cost).sum();
+        let applied = kinds(&self.commands).flat_map(subjects).count();
+        on_disk + reading_cost(&self.commands) + Selection::APPLY_COST * applied
+    }
+
+    fn summaries(&self) -> &[Arc<Summary>] {
+        self.spilled().map_or(&[], |spill| &spill.summaries)
+    }
+
+    /// Selects the parts with these subjects, or with any.
+    fn select(&self, first: usize, wanted: Option<BTreeSet<Subject>>) -> Selection {
+        let has_wanted = |part: &Summary| match &wanted {
+            Some(all) => all.iter().any(|of| part.subjects.binary_search(of).is_ok()),
+            None => !part.subjects.is_empty(),
+        };
+        let parts: Vec<_> = (0..)
+            .zip(self.summaries().iter().cloned())
+            .filter(|(_, part)| part.numbers.end > first && has_wanted(part))
+            .collect();
+        let is_wanted = move |subject| wanted.as_ref().is_none_or(|all| all.contains(&subject));
+        let last = select(self.spilled_counts().1, &self.commands, first, &is_wanted);
+        let reading: usize = parts.iter().map(|(_, part)| part.reading_cost).sum();
+        let unread = self
+            .commands
+            .get(first.saturating_sub(self.spilled_counts().1)..);
+        let spill = self.spilled().filter(|_| !parts.is_empty()).cloned();
+        let on_disk = parts.into_iter().filter_map(move |(number, summary)| {
+            let part = spill.as_ref()?.part(number);
+            Some(part.map(|of| select(summary.numbers.start, &of.commands, first, &is_wanted)))
+        });
+        Selection {
+            cost: reading + reading_cost(unread.unwrap_or_default()),
+            lists: Box::new(on_disk.chain([Ok(last)])),
         }
     }
-    all.sort_unstable();
-    all.dedup();
-    all.into()
 }
 
-/// Returns the parts of commands whose subjects are wanted.
-fn select(commands: &[Command], wanted: impl Fn(Subject) -> bool) -> Vec<Command> {
+/// Returns the parts of commands whose subjects are wanted. The commands have the numbers from
+/// `start` on, and those before `first` are skipped.
+fn select(
+    start: usize,
+    commands: &[Command],
+    first: usize,
+    is_wanted: &impl Fn(Subject) -> bool,
+) -> Numbered {
     let mut selected = Vec::new();
-    for kind in kinds(commands) {
-        if apart_from_messages(kind).is_some_and(&wanted) {
-            selected.push(Command::from(match kind {
+    for (at, command) in commands
+        .iter()
+        .enumerate()
+        .skip(first.saturating_sub(start))
+    {
+        let Some(kind) = &command.kind else { continue };
+        let mut add = |kind: CommandKind| selected.push((start + at, kind.into()));
+        if apart_from_messages(kind).is_some_and(is_wanted) {
+            add(match kind {
                 CommandKind::Write(write) => CommandKind::Write(without_rows(write)),
                 other => other.clone(),
-            }));
+            });
         }
         let mut messages = Vec::new();
         for (event, body) in kind.events() {
-            let is_wanted = |to: &RouteTarget| wanted(of_message(event, to));
+            let is_wanted = |to: &RouteTarget| is_wanted(of_message(event, to));
             if event.targets.iter().any(is_wanted) {
                 let mut message = Published {
                     event: event.clone(),
@@ -89,10 +163,17 @@ fn select(commands: &[Command], wanted: impl Fn(Subject) -> bool) -> Vec<Command
             }
         }
         if !messages.is_empty() {
-            selected.push(CommandKind::Publish(Publish { messages }).into());
+            add(CommandKind::Publish(Publish { messages }));
         }
     }
     selected
+}
+
+/// Returns the subjects of a command and of its messages.
+fn subjects(kind: &CommandKind) -> impl Iterator<Item = Subject> {
+    let messages =
+        (kind.events()).flat_map(|(event, _)| event.targets.iter().map(|to| of_message(event, to)));
+    apart_from_messages(kind).into_iter().chain(messages)
 }
 
 /// Returns the subject of a command, without the messages that it appends.
@@ -105,16 +186,33 @@ fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
             keys.any(|key| !is_of_rows(key)).then_some(ANY)
         }
         Notify(cancel) if cancel.signal.is_none() => Some(subject(&cancel.key)),
+        Ack(ack) if ack.upto_offset.is_none() => Some(subject(&ack.lease_id)),
+        Nack(nack) => Some(subject(&nack.lease_id)),
         Notify(_) | StoreStep(_) => Some(STEP),
         Publish(_) | Fence(_) | Audit(_) | AdvanceSequence(_) | UseBytes(_) | CountMessages(_)
         | RequireVersion(_) | Relay(_) => None,
-        _ if builds_index(kind) => Some(INDEX),
         _ => Some(ANY),
     }
 }
 
-fn builds_index(kind: &CommandKind) -> bool {
-    matches!(kind, CommandKind::Reset(_) | CommandKind::ArrangeGroup(_))
+/// Returns `Some` for a command that adds jobs of any key, depending on all commands before it. The
+/// value is a topic to which it adds none: a nack adds only dead letters.
+fn needs_all_beyond(kind: &CommandKind) -> Option<Option<TopicId>> {
+    use CommandKind::*;
+    match kind {
+        Nack(nack) => Some(Some(nack.topic_id)),
+        Reset(_) | ArrangeGroup(_) | Redrive(_) | Spawn(_) => Some(None),
+        _ => None,
+    }
+}
+
+fn reading_cost(commands: &[Command]) -> usize {
+    let parts = kinds(commands).map(|kind| match kind {
+        CommandKind::Write(write) => write.changes.len(),
+        CommandKind::Publish(publish) => publish.messages.len(),
+        _ => 0,
+    });
+    commands.len() + parts.sum::<usize>()
 }
 
 fn kinds(commands: &[Command]) -> impl Iterator<Item = &CommandKind> {
@@ -143,9 +241,9 @@ fn of_message(event: &RowEvent, target: &RouteTarget) -> Subject {
     subject(target.key.as_deref().unwrap_or(&event.message_key))
 }
 
-/// Two keys with the same hash only make a selection larger.
-fn subject(key: &str) -> Subject {
+/// Two texts with the same hash only make a selection larger.
+fn subject(text: &str) -> Subject {
     let mut hasher = DefaultHasher::new();
-    key.hash(&mut hasher);
+    text.hash(&mut hasher);
     hasher.finish()
 }

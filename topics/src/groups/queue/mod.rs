@@ -44,6 +44,7 @@ pub mod notify;
 pub mod numbers;
 pub mod options;
 pub mod pending;
+pub mod reach;
 pub mod records;
 pub mod removal;
 pub mod repair;

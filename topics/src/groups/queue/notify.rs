@@ -69,13 +69,13 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
 /// `VALUE_TOO_LARGE` if a limit has ended the search before it found any. `OVERLOADED` if it may
 /// have missed a job for another reason.
 pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
-    let groups = search(read, command, false)?;
+    let groups = search(read, command, Aim::First)?;
     Ok(check_complete(&groups, command).and_then(|()| count(&groups)))
 }
 
 /// Returns true if all messages that a cancel would reach are cancelled already.
 pub fn is_redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<bool> {
-    for search in search(read, command, false)? {
+    for search in search(read, command, Aim::First)? {
         if !search.families.is_empty() {
             return Ok(false);
         }
@@ -108,7 +108,11 @@ fn run(
     at: ApplyContext,
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
-    let mut groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
+    let aim = match Feature::KeptSteps.is_in(at.apply_version) {
+        true => Aim::Waiting,
+        false => Aim::First,
+    };
+    let mut groups = search(batch, command, aim)?;
     if Feature::CompleteSearches.is_in(at.apply_version) {
         check_complete(&groups, command)?;
         for search in groups.iter_mut().filter(|of| of.misses_families) {
@@ -123,13 +127,24 @@ fn run(
     Ok(CommandResult::Reached(count))
 }
 
+/// The messages that the search for a signal finds. That for a cancel finds all.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Aim {
+    First,
+    /// The first that waits for the signal, or else the first.
+    Waiting,
+    /// All up to the first without a lease.
+    Unleased,
+}
+
 /// The search for the messages of a command in one group.
+#[derive(PartialEq)]
 pub(super) struct Search {
     pub group: String,
     pub options: GroupOptions,
     pub found: Vec<Found>,
     /// For a cancel, one unfinished descendant of each job of the key, which may have ended.
-    families: Vec<Link>,
+    pub families: Vec<Link>,
     /// Number of the messages that were read.
     messages: usize,
     /// Their size, in bytes.
@@ -144,7 +159,7 @@ pub(super) struct Search {
     misses_families: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct Found {
     pub partition: PartitionId,
     pub offset: Offset,
@@ -196,14 +211,9 @@ fn count(groups: &[Search]) -> types::Result<u64> {
     Ok(count)
 }
 
-pub(super) fn search(
-    read: &dyn Read,
-    command: &Notify,
-    prefers_waits: bool,
-) -> storage::Result<Vec<Search>> {
+pub(super) fn search(read: &dyn Read, command: &Notify, aim: Aim) -> storage::Result<Vec<Search>> {
     let mut groups = Vec::new();
     let is_signal = command.signal.is_some();
-    let preferred = command.signal.as_ref().filter(|_| prefers_waits);
     // The purge may have passed the signals already.
     if is_signal && purges::is_unfinished(read, &command.sender)? {
         return Ok(groups);
@@ -228,9 +238,9 @@ pub(super) fn search(
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
         let ownerless = (command.reaches_ownerless != Some(false)).then_some("");
         for owner in owner.into_iter().chain(ownerless) {
-            search.walk(read, command, owner, preferred)?;
+            search.walk(read, command, owner, aim)?;
         }
-        if is_signal {
+        if is_signal && aim != Aim::Unleased {
             search
                 .found
                 .sort_by_key(|found| (!found.waits, found.version));
@@ -298,14 +308,14 @@ impl Search {
     }
 
     /// Adds the messages that the command reaches in the chain of an owner, if there is one.
-    /// For a signal, these are the first one, and the first that waits for `preferred`.
     fn walk(
         &mut self,
         read: &dyn Read,
         command: &Notify,
         owner: &str,
-        preferred: Option<&Signal>,
+        aim: Aim,
     ) -> storage::Result<()> {
+        let preferred = command.signal.as_ref().filter(|_| aim == Aim::Waiting);
         let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
         let Some(number) = chain_of(&self.options, sender) else {
             return Ok(());
@@ -379,7 +389,7 @@ impl Search {
             });
             if preferred.is_some() && !waits {
                 waits_end = Some(cursor.queue.unwrap_or_default().granted_end);
-            } else if is_signal {
+            } else if is_signal && (aim != Aim::Unleased || item.lease().is_none()) {
                 break;
             }
         }

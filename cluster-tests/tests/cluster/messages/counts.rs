@@ -235,3 +235,51 @@ async fn a_long_transaction_counts_the_jobs_that_others_add_and_end() {
         .await;
     assert_eq!(run("CANCEL public.dead KEY 'late'").await, [1]);
 }
+
+#[tokio::test]
+async fn a_nack_leaves_a_letter_unless_another_client_has_cancelled_its_job() {
+    let node = Node::start().await;
+    let queue = "CREATE CONSUMER GROUP 'g' ON public.dead WITH (ordered_by_key = true)";
+    node.root.ok(queue).await;
+    node.publish(["a", "b"].map(String::from)).await;
+    let (leased, open) = (node.consume(2).await, Open::begin(&node.root).await);
+    let run = async |sql: &str| counts(&open.sql(sql).await);
+    let rejected = Vec::from_iter(
+        leased
+            .iter()
+            .map(|of| format!("NACK {of} WITH (reject = true)")),
+    );
+    run(&rejected.join(";")).await;
+    let signal = |key: &str| format!("SIGNAL public.dead KEY '{key}' NAME 'go';");
+    assert_eq!(run(&signal("a").repeat(40)).await, [1; 40]);
+    node.root.ok("CANCEL public.work KEY 'b'").await;
+    assert_eq!(run(&(signal("a") + &signal("b"))).await, [1, 0]);
+}
+
+#[tokio::test]
+async fn a_count_beyond_the_limit_on_the_work_has_a_notice() {
+    let node = Node::start().await;
+    let open = Open::begin(&node.root).await;
+    let large = format!(
+        "PUBLISH INTO public.work VALUES ('k', '\"{}\"')",
+        "x".repeat(900_000)
+    );
+    for _ in 0..4 {
+        open.sql(&large).await.results();
+    }
+    // Each new job of the key makes the count apply these messages again.
+    for published in 1..100 {
+        node.publish(["k".to_owned()]).await;
+        let reply = open.sql("CANCEL public.work KEY 'k'").await;
+        if let Some(notice) = reply.results()[0]["notices"][0].as_str() {
+            assert!(notice.contains("ignores the earlier"), "{notice}");
+            assert!(published > 10, "{published}");
+            assert_eq!(counts(&reply), [published]);
+            open.sql("COMMIT").await.results();
+            let again = node.root.sql("CANCEL public.work KEY 'k'").await;
+            return assert_eq!(counts(&again), [0]);
+        }
+        assert_eq!(counts(&reply), [if published == 1 { 5 } else { 0 }]);
+    }
+    panic!("the work has no limit");
+}

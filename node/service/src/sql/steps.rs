@@ -105,10 +105,15 @@ pub(super) async fn count_reached(
         memory: service.forecasts.of(user, role),
     };
     let count = forecast.count(&worker, question, earlier).await?;
-    if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
+    if count.messages == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
         evaluated.plan = Plan::nothing(Answer::done(""));
     }
-    evaluated.result = rendered(cx, at, vec![step_rows::of_count(count)], cx.room)?;
+    evaluated.result = rendered(cx, at, vec![step_rows::of_count(count.messages)], cx.room)?;
+    if count.is_estimate {
+        let notice = "this number ignores the earlier statements of the transaction, because it has \
+                      reached the limit on the work for counts; use shorter transactions";
+        evaluated.result.notices.push(notice.to_owned());
+    }
     Ok(())
 }
 

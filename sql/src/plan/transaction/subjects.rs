@@ -11,7 +11,7 @@ use storage::keys::Kind;
 use types::command::{
     Command, CommandKind, Notify, Publish, Published, RouteTarget, RowEvent, Write,
 };
-use types::ids::TopicId;
+use types::ids::{Offset, TopicId};
 
 use super::Transaction;
 
@@ -20,11 +20,15 @@ type Subject = u64;
 
 /// The subject of a command that can affect the messages of any key, such as `CLEAR TOPIC`.
 const ANY: Subject = 0;
+/// The subject of a command that can add jobs of any key, depending on all commands before it.
+const ALL: Subject = 1;
+/// The subject of a cumulative ack.
+const UP_TO: Subject = 2;
 /// The subject of a command that only stores a step.
-const STEP: Subject = 1;
-/// Number of the bytes on disk that cost as much to read as one command to examine.
-const BYTES_PER_COST: usize = 256;
+const STEP: Subject = 3;
 
+/// The lease ids and offsets of jobs.
+type Leased = Vec<(String, Offset)>;
 /// Parts of commands, each with the number of its command in the transaction.
 type Numbered = Vec<(usize, Command)>;
 
@@ -38,7 +42,15 @@ pub struct Selection {
 
 impl Selection {
     /// The cost of applying a command or a message.
-    pub const APPLY_COST: usize = 32;
+    pub const APPLY_COST: usize = 256;
+    /// Number of the bytes that have a cost of 1 when they are read from disk or applied.
+    pub const BYTES_PER_COST: usize = 16;
+}
+
+/// The commands that matter for one key.
+struct Wanted {
+    subjects: BTreeSet<Subject>,
+    leased: Leased,
 }
 
 /// Describes the commands of a part on disk.
@@ -46,8 +58,7 @@ pub(super) struct Summary {
     numbers: Range<usize>,
     /// In ascending order.
     subjects: Vec<Subject>,
-    /// The results of [`needs_all_beyond`].
-    needs_all_beyond: BTreeSet<Option<TopicId>>,
+    nacked: BTreeSet<(TopicId, String)>,
     reading_cost: usize,
     applying_cost: usize,
 }
@@ -62,25 +73,34 @@ impl Summary {
         Arc::new(Summary {
             numbers: first..first + commands.len(),
             subjects,
-            needs_all_beyond: kinds(commands).filter_map(needs_all_beyond).collect(),
-            reading_cost: reading_cost(commands) + bytes / BYTES_PER_COST,
+            nacked: nacked_groups(commands),
+            reading_cost: reading_cost(commands) + bytes / Selection::BYTES_PER_COST,
             applying_cost,
         })
     }
 }
 
 impl Transaction {
-    /// Returns the commands so far that can change what `notify` reaches. `leases` are those of its
-    /// jobs, or `None` if commands about other jobs matter too.
-    pub fn commands_for(&self, notify: &Notify, leases: Option<Vec<String>>) -> Selection {
-        let on_disk = (self.summaries().iter()).flat_map(|of| of.needs_all_beyond.iter().copied());
-        let mut topics = on_disk.chain(kinds(&self.commands).filter_map(needs_all_beyond));
-        let leases = leases.filter(|_| topics.all(|topic| topic == Some(notify.topic_id)));
-        let wanted = leases.map(|leases| {
-            let texts = leases.iter().chain([&notify.key]);
-            texts.map(|text| subject(text)).chain([ANY]).collect()
+    /// Returns the commands so far that can change what `notify` reaches. `leased` has its jobs
+    /// with a lease, or is `None` if commands about other jobs matter too.
+    pub fn commands_for(&self, notify: &Notify, leased: Option<Leased>) -> Selection {
+        let needs_all = (self.summaries().iter()).any(|of| of.subjects.binary_search(&ALL).is_ok())
+            || kinds(&self.commands).any(adds_any_jobs)
+            // Children have no key.
+            || notify.key.is_empty();
+        let wanted = leased.filter(|_| !needs_all).map(|leased| {
+            let leases = leased.iter().flat_map(|(lease, _)| [subject(lease), UP_TO]);
+            let subjects = leases.chain([ANY, subject(&notify.key)]).collect();
+            Wanted { subjects, leased }
         });
         self.select(0, wanted)
+    }
+
+    /// Returns the topics and names of the groups in which the transaction has a nack.
+    pub fn nacked_groups(&self) -> BTreeSet<(TopicId, String)> {
+        let mut all = nacked_groups(&self.commands);
+        all.extend((self.summaries().iter()).flat_map(|of| of.nacked.iter().cloned()));
+        all
     }
 
     /// Returns the commands for all keys, from that with the number `first` on.
@@ -100,18 +120,25 @@ impl Transaction {
         self.spilled().map_or(&[], |spill| &spill.summaries)
     }
 
-    /// Selects the parts with these subjects, or with any.
-    fn select(&self, first: usize, wanted: Option<BTreeSet<Subject>>) -> Selection {
+    /// Selects the wanted commands, or all.
+    fn select(&self, first: usize, wanted: Option<Wanted>) -> Selection {
         let has_wanted = |part: &Summary| match &wanted {
-            Some(all) => all.iter().any(|of| part.subjects.binary_search(of).is_ok()),
+            Some(wanted) => wanted
+                .subjects
+                .iter()
+                .any(|of| part.subjects.binary_search(of).is_ok()),
             None => !part.subjects.is_empty(),
         };
         let parts: Vec<_> = (0..)
             .zip(self.summaries().iter().cloned())
             .filter(|(_, part)| part.numbers.end > first && has_wanted(part))
             .collect();
-        let is_wanted = move |subject| wanted.as_ref().is_none_or(|all| all.contains(&subject));
-        let last = select(self.spilled_counts().1, &self.commands, first, &is_wanted);
+        let last = select(
+            self.spilled_counts().1,
+            &self.commands,
+            first,
+            wanted.as_ref(),
+        );
         let reading: usize = parts.iter().map(|(_, part)| part.reading_cost).sum();
         let unread = self
             .commands
@@ -119,7 +146,7 @@ impl Transaction {
         let spill = self.spilled().filter(|_| !parts.is_empty()).cloned();
         let on_disk = parts.into_iter().filter_map(move |(number, summary)| {
             let part = spill.as_ref()?.part(number);
-            Some(part.map(|of| select(summary.numbers.start, &of.commands, first, &is_wanted)))
+            Some(part.map(|of| select(summary.numbers.start, &of.commands, first, wanted.as_ref())))
         });
         Selection {
             cost: reading + reading_cost(unread.unwrap_or_default()),
@@ -130,12 +157,8 @@ impl Transaction {
 
 /// Returns the parts of commands whose subjects are wanted. The commands have the numbers from
 /// `start` on, and those before `first` are skipped.
-fn select(
-    start: usize,
-    commands: &[Command],
-    first: usize,
-    is_wanted: &impl Fn(Subject) -> bool,
-) -> Numbered {
+fn select(start: usize, commands: &[Command], first: usize, wanted: Option<&Wanted>) -> Numbered {
+    let is_wanted = |subject| wanted.is_none_or(|wanted| wanted.subjects.contains(&subject));
     let mut selected = Vec::new();
     for (at, command) in commands
         .iter()
@@ -145,10 +168,11 @@ fn select(
         let Some(kind) = &command.kind else { continue };
         let mut add = |kind: CommandKind| selected.push((start + at, kind.into()));
         if apart_from_messages(kind).is_some_and(is_wanted) {
-            add(match kind {
-                CommandKind::Write(write) => CommandKind::Write(without_rows(write)),
-                other => other.clone(),
-            });
+            match (kind, wanted) {
+                (CommandKind::Write(write), _) => add(CommandKind::Write(without_rows(write))),
+                (_, Some(wanted)) => wanted.parts_of(kind, &mut add),
+                (_, None) => add(kind.clone()),
+            }
         }
         let mut messages = Vec::new();
         for (event, body) in kind.events() {
@@ -169,6 +193,29 @@ fn select(
     selected
 }
 
+impl Wanted {
+    /// Adds a command, but of one under a lease only the parts about the key's jobs.
+    fn parts_of(&self, kind: &CommandKind, add: &mut impl FnMut(CommandKind)) {
+        let (lease, offsets) = match kind {
+            CommandKind::Ack(ack) if ack.upto_offset.is_none() => (&ack.lease_id, &ack.offsets[..]),
+            CommandKind::Nack(nack) => (&nack.lease_id, &nack.offsets[..]),
+            CommandKind::Spawn(of) => (&of.message.lease_id, of.message.offset.as_slice()),
+            _ => return add(kind.clone()),
+        };
+        for (id, offset) in &self.leased {
+            if id == lease && (offsets.is_empty() || offsets.contains(offset)) {
+                let mut part = kind.clone();
+                match &mut part {
+                    CommandKind::Ack(ack) => ack.offsets = vec![*offset],
+                    CommandKind::Nack(nack) => nack.offsets = vec![*offset],
+                    _ => {}
+                }
+                add(part);
+            }
+        }
+    }
+}
+
 /// Returns the subjects of a command and of its messages.
 fn subjects(kind: &CommandKind) -> impl Iterator<Item = Subject> {
     let messages =
@@ -186,24 +233,32 @@ fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
             keys.any(|key| !is_of_rows(key)).then_some(ANY)
         }
         Notify(cancel) if cancel.signal.is_none() => Some(subject(&cancel.key)),
-        Ack(ack) if ack.upto_offset.is_none() => Some(subject(&ack.lease_id)),
+        Ack(ack) if ack.upto_offset.is_some() => Some(UP_TO),
+        Ack(ack) => Some(subject(&ack.lease_id)),
         Nack(nack) => Some(subject(&nack.lease_id)),
+        Spawn(spawn) => Some(subject(&spawn.message.lease_id)),
         Notify(_) | StoreStep(_) => Some(STEP),
         Publish(_) | Fence(_) | Audit(_) | AdvanceSequence(_) | UseBytes(_) | CountMessages(_)
         | RequireVersion(_) | Relay(_) => None,
+        _ if adds_any_jobs(kind) => Some(ALL),
         _ => Some(ANY),
     }
 }
 
-/// Returns `Some` for a command that adds jobs of any key, depending on all commands before it. The
-/// value is a topic to which it adds none: a nack adds only dead letters.
-fn needs_all_beyond(kind: &CommandKind) -> Option<Option<TopicId>> {
+fn adds_any_jobs(kind: &CommandKind) -> bool {
     use CommandKind::*;
-    match kind {
-        Nack(nack) => Some(Some(nack.topic_id)),
-        Reset(_) | ArrangeGroup(_) | Redrive(_) | Spawn(_) => Some(None),
+    matches!(kind, Reset(_) | ArrangeGroup(_) | Redrive(_))
+}
+
+fn nacked_groups(commands: &[Command]) -> BTreeSet<(TopicId, String)> {
+    let groups = kinds(commands).filter_map(|kind| match kind {
+        CommandKind::Nack(nack) => Some((nack.topic_id, nack.group.as_str())),
         _ => None,
-    }
+    });
+    let mut distinct = BTreeSet::new();
+    distinct.extend(groups);
+    let owned = |(topic, group): (TopicId, &str)| (topic, group.to_owned());
+    distinct.into_iter().map(owned).collect()
 }
 
 fn reading_cost(commands: &[Command]) -> usize {

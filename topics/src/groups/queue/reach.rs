@@ -2,10 +2,10 @@
 
 use storage::Read;
 use types::command::Notify;
+use types::ids::Offset;
 
 use super::notify::{Aim, Search, item_at, search};
 use super::records::Item;
-use crate::groups::lease_id::LeaseId;
 
 /// The jobs that a signal or a cancel can reach in one state, even after a transaction has ended
 /// some of them. The value does not change with the messages of other keys.
@@ -32,7 +32,6 @@ impl Reach {
                     lease_index: item.lease_index,
                     lease_ordinal: item.lease_ordinal,
                     cancelled_at: item.cancelled_at,
-                    is_child: item.is_child,
                     ..Item::default()
                 });
             }
@@ -47,12 +46,12 @@ impl Reach {
         })
     }
 
-    /// Returns the ids of the jobs' leases. Returns `None` if a job has a parent or descendants,
-    /// because a command about another key can then end it.
-    pub fn leases(&self) -> Option<Vec<String>> {
-        let has_relatives =
-            !self.family_sizes.is_empty() || self.items.iter().any(|item| item.is_child);
-        let leases = self.items.iter().filter_map(Item::lease);
-        (!has_relatives).then(|| leases.map(LeaseId::text).collect())
+    /// Returns the lease id and the offset of each job that has a lease. Returns `None` if the key
+    /// has descendants, because commands under other leases can end those.
+    pub fn leased(&self) -> Option<Vec<(String, Offset)>> {
+        let found = self.groups.iter().flat_map(|search| &search.found);
+        let leased = (found.zip(&self.items))
+            .filter_map(|(found, item)| Some((item.lease()?.text(), found.offset)));
+        self.family_sizes.is_empty().then(|| leased.collect())
     }
 }

@@ -14,8 +14,8 @@ use types::{Error, ErrorCode};
 
 use crate::state::consensus::View;
 
-/// The size of the changes that a typical command makes.
-const COMMAND_BYTES: usize = 256;
+/// Number of the keys that a typical command or message changes.
+const COMMAND_KEYS: usize = 4;
 
 /// A signal or a cancel, with the latest state and the time.
 pub(in crate::sql) struct Question {
@@ -78,8 +78,10 @@ impl Draft {
     }
 
     /// Estimates the cost of the commands, in the units of [`Selection`].
-    pub fn cost(&self) -> usize {
-        Selection::APPLY_COST * self.commands.max(self.batch.size_bytes() / COMMAND_BYTES)
+    pub fn into_cost(self) -> usize {
+        let bytes = self.batch.size_bytes() / Selection::BYTES_PER_COST;
+        let keys = self.batch.into_ops().len();
+        bytes + Selection::APPLY_COST * self.commands.max(keys / COMMAND_KEYS)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Keeps a draft with the commands for all keys, while other clients go on committing.
 //!
 //! The draft stays on its committed state. When the client can have seen a later one, the draft
-//! serves only the keys whose jobs are the same in both.
+//! serves only the keys whose jobs, and the sources of further ones, are the same in both.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql::shares::Share;
@@ -11,8 +12,9 @@ use sql::{Selection, Transaction};
 use storage::keys::queues::dead_letter;
 use storage::keys::topics::tail;
 use storage::{Read, Savepoint};
-use topics::groups::Reach;
+use topics::groups::{self, Reach};
 use types::command::{Command, CommandKind};
+use types::ids::TopicId;
 use types::partition::partition_of;
 
 use super::draft::{Draft, Question, conflict};
@@ -27,8 +29,10 @@ pub(super) struct Kept {
     /// Number of the transaction's commands that the draft covers.
     commands: usize,
     marks: Vec<Mark>,
-    /// True if the draft may have a queue that the committed states lack.
-    has_new_queue: bool,
+    /// The topics in which a command has reset a group, or changed its options.
+    indexed: BTreeSet<TopicId>,
+    /// The topics and names of the groups with a nack.
+    nacked: BTreeSet<(TopicId, String)>,
     memory: Arc<Share>,
     /// Number of the bytes that count towards `memory`.
     bytes: usize,
@@ -49,7 +53,8 @@ impl Kept {
             draft: Draft::on(view),
             commands: 0,
             marks: Vec::new(),
-            has_new_queue: false,
+            indexed: BTreeSet::new(),
+            nacked: BTreeSet::new(),
             memory,
             bytes: 0,
         }
@@ -96,10 +101,20 @@ impl Kept {
 
     /// Returns false if the draft cannot take the command.
     fn add(&mut self, number: usize, command: &Command, at: &Question) -> sql::Result<bool> {
-        if !self.is_fresh && self.needs_latest_state(command)? {
-            return Ok(false);
+        match &command.kind {
+            Some(CommandKind::Reset(reset)) => self.indexed.extend([reset.topic_id]),
+            Some(CommandKind::ArrangeGroup(group)) => self.indexed.extend([group.topic_id]),
+            Some(CommandKind::Nack(of)) => self.nacked.extend([(of.topic_id, of.group.clone())]),
+            Some(CommandKind::Redrive(redrive)) if !self.is_fresh => {
+                for letter in &redrive.letters {
+                    let mark = dead_letter(redrive.topic_id, letter.partition, letter.offset);
+                    if self.draft.batch.get(&mark)?.is_none() {
+                        return Ok(false);
+                    }
+                }
+            }
+            _ => {}
         }
-        self.has_new_queue |= matches!(command.kind, Some(CommandKind::ArrangeGroup(_)));
         let apply = || {
             self.marks.push(Mark {
                 command: number,
@@ -117,27 +132,20 @@ impl Kept {
         Ok(is_applied? || self.is_fresh)
     }
 
-    /// Returns true if the command may add jobs whose messages the draft's state lacks.
-    fn needs_latest_state(&self, command: &Command) -> storage::Result<bool> {
-        match &command.kind {
-            Some(CommandKind::Reset(_)) => Ok(true),
-            Some(CommandKind::Redrive(redrive)) => {
-                for letter in &redrive.letters {
-                    let mark = dead_letter(redrive.topic_id, letter.partition, letter.offset);
-                    if self.draft.batch.get(&mark)?.is_none() {
-                        return Ok(true);
-                    }
-                }
-                Ok(false)
-            }
-            _ => Ok(false),
-        }
-    }
-
     /// Returns true if the key has the same jobs in `base` as in the latest state.
     fn has_same_jobs(&self, question: &Question) -> storage::Result<bool> {
         let (old, new, notify) = (&*self.base.state, &*question.view.state, &question.notify);
-        if self.has_new_queue {
+        // The options and the cancels of a group decide if a nack ends a job, or leaves a letter.
+        for (topic, group) in &self.nacked {
+            let fate = |state| -> storage::Result<_> {
+                let options = groups::options(state, *topic, group)?;
+                Ok((options, groups::cancelled(state, *topic, group)?))
+            };
+            if fate(old)? != fate(new)? {
+                return Ok(false);
+            }
+        }
+        if self.indexed.contains(&notify.topic_id) {
             // Any message of the key's partitions can be one of its jobs.
             for owner in [notify.user.as_deref().unwrap_or_default(), ""] {
                 let partition = partition_of(owner, &notify.key, notify.partitions);

@@ -2,7 +2,8 @@
 //!
 //! A count applies the earlier commands that matter for its key to a [`Draft`] on the latest state.
 //! Once such counts have cost more than all commands would, a [`Kept`] draft gets them all, and
-//! further counts only add the new ones.
+//! further counts only add the new ones. The work has a limit, beyond which a number that the kept
+//! draft cannot give is that of the committed state.
 
 mod draft;
 mod kept;
@@ -12,13 +13,14 @@ use std::time::Instant;
 
 use sql::shares::Share;
 use sql::{Selection, Statement, Transaction};
-use topics::groups::Reach;
+use topics::groups::{self, Reach};
 use types::Result;
 
 use self::draft::Draft;
 pub(super) use self::draft::Question;
 use self::kept::Kept;
 use super::threads::StatementThreads;
+use crate::limits::{FORECAST_COMMANDS_MAX, FORECAST_COMMANDS_PER_COUNT};
 use crate::state::consensus::Consensus;
 
 /// The cost of the counts below which a transaction keeps no draft.
@@ -32,6 +34,17 @@ pub(super) struct Forecast {
     /// True if the next count begins a new kept draft.
     is_due: bool,
     kept: Option<Kept>,
+    /// The cost of all counts that have kept nothing, less an allowance for each count.
+    spent: usize,
+    /// The last result of [`Transaction::cost_of_all_commands`].
+    cost_of_all: usize,
+}
+
+/// The number of the messages that a signal or a cancel reaches.
+pub(super) struct Count {
+    pub messages: u64,
+    /// True if the work has reached its limit, so that the number ignores the earlier statements.
+    pub is_estimate: bool,
 }
 
 /// The resources for a count, which may read thousands of messages.
@@ -97,31 +110,57 @@ impl Forecast {
         worker: &Worker<'_>,
         question: Question,
         earlier: Option<&Transaction>,
-    ) -> Result<u64> {
-        let Some(earlier) = earlier.filter(|earlier| earlier.command_count() > 0) else {
-            let count = move || Draft::on(&question.view).reached(&question.notify);
-            return worker.run(count).await;
-        };
+    ) -> Result<Count> {
         let question = Arc::new(question);
+        let earlier = earlier.filter(|earlier| earlier.command_count() > 0);
+        let exact = match earlier {
+            Some(earlier) => self.count_after(worker, &question, earlier).await?,
+            None => None,
+        };
+        let alone = move || Draft::on(&question.view).reached(&question.notify);
+        Ok(Count {
+            is_estimate: earlier.is_some() && exact.is_none(),
+            messages: match exact {
+                Some(messages) => messages,
+                None => worker.run(alone).await?,
+            },
+        })
+    }
+
+    /// Returns `None` beyond the limit on the work.
+    async fn count_after(
+        &mut self,
+        worker: &Worker<'_>,
+        question: &Arc<Question>,
+        earlier: &Transaction,
+    ) -> Result<Option<u64>> {
+        self.spent =
+            (self.spent).saturating_sub(FORECAST_COMMANDS_PER_COUNT * Selection::APPLY_COST);
         if std::mem::take(&mut self.is_due) {
             self.kept = Some(Kept::on(&question.view, Arc::clone(&worker.memory)));
         }
         if let Some(mut kept) = self.kept.take() {
-            let (added, question) = (kept.take_new(earlier), Arc::clone(&question));
+            let (added, question) = (kept.take_new(earlier), Arc::clone(question));
             // After a failure, the count for one key decides, and reports any error.
             let count = move || Ok(kept.count(added, &question).ok().zip(Some(kept)));
             let (count, kept) = worker.run(count).await?.unzip();
             self.kept = kept;
             if let Some(count) = count.flatten() {
-                return Ok(count);
+                return Ok(Some(count));
             }
         }
-        let (count, cost) = count_for_key(worker, question, earlier).await?;
-        self.wasted += cost;
-        if self.wasted >= KEPT_MIN_COST && self.wasted >= earlier.cost_of_all_commands() {
-            (self.wasted, self.is_due) = (0, true);
+        if self.spent > FORECAST_COMMANDS_MAX * Selection::APPLY_COST + self.cost_of_all {
+            return Ok(None);
         }
-        Ok(count)
+        let (count, cost) = count_for_key(worker, Arc::clone(question), earlier).await?;
+        (self.wasted, self.spent) = (self.wasted + cost, self.spent + cost);
+        if self.wasted >= KEPT_MIN_COST.max(self.cost_of_all) {
+            self.cost_of_all = earlier.cost_of_all_commands();
+            if self.wasted >= self.cost_of_all {
+                (self.wasted, self.is_due) = (0, true);
+            }
+        }
+        Ok(Some(count))
     }
 }
 
@@ -131,10 +170,19 @@ async fn count_for_key(
     question: Arc<Question>,
     earlier: &Transaction,
 ) -> Result<(u64, usize)> {
-    let asked = Arc::clone(&question);
-    let leases = move || Ok(Reach::of(&*asked.view.state, &asked.notify)?.leases());
-    let leases = worker.run(leases).await?;
-    let selection = earlier.commands_for(&question.notify, leases);
+    let (asked, nacked) = (Arc::clone(&question), earlier.nacked_groups());
+    let leased = move || {
+        let (state, notify) = (&*asked.view.state, &asked.notify);
+        for (topic, group) in nacked {
+            let letters = groups::options(state, topic, &group)?.and_then(|of| of.dead_letter);
+            // Any of these nacks may append a dead letter with the key.
+            if letters.is_some_and(|letters| letters.topic_id == notify.topic_id) {
+                return Ok(None);
+            }
+        }
+        Ok(Reach::of(state, notify)?.leased())
+    };
+    let selection = earlier.commands_for(&question.notify, worker.run(leased).await?);
     let count = move || {
         let mut draft = Draft::on(&question.view);
         for list in selection.lists {
@@ -144,7 +192,7 @@ async fn count_for_key(
             }
         }
         let count = draft.reached(&question.notify)?;
-        Ok((count, selection.cost + draft.cost()))
+        Ok((count, selection.cost + draft.into_cost()))
     };
     worker.run(count).await
 }

@@ -114,11 +114,11 @@ pub const TRANSACTION_MEMORY_MAX_BYTES: usize = 4 * MIB;
 /// Memory that all transactions keep to count their signals and cancels; one user gets half of it.
 /// Beyond: each count applies the earlier commands about its key again.
 pub const FORECASTS_MAX_BYTES: usize = 512 * MIB;
-/// Number of the commands that a transaction may apply again to count its signals and cancels, in
-/// addition to one round of all. Beyond: a count that needs more ignores them, and has a notice.
-pub const FORECAST_COMMANDS_MAX: usize = 20_000;
-/// Each count adds this much to [`FORECAST_COMMANDS_MAX`], as far as that was used.
-pub const FORECAST_COMMANDS_PER_COUNT: usize = 32;
+/// Time for which a transaction may apply its commands again to count its signals and cancels.
+/// Beyond: a count that needs more ignores them, and has a notice.
+pub const FORECAST_WORK_MAX_MS: u64 = 3_000;
+/// Each count gives this much of [`FORECAST_WORK_MAX_MS`] back.
+pub const FORECAST_WORK_PER_COUNT_MS: u64 = 3;
 /// Time for which the leader runs the steps of one background job before it continues with the next
 /// job.
 pub const JOB_TURN_MS: u64 = 200;

@@ -165,18 +165,18 @@ impl Node {
 async fn a_count_does_not_repeat_the_statements_before_it() {
     const ROUNDS: usize = 120;
     let node = Node::start().await;
-    let large =
-        "INSERT INTO public.large SELECT n, repeat('x', 1 << 20) FROM generate_series(1, 5) n";
     // One lease has all messages, or each round takes a new one.
     for (name, leased_first) in [("batch", ROUNDS), ("single", 1)] {
         node.publish((0..ROUNDS).map(|n| format!("{name}{n}")))
             .await;
         let mut leased = node.consume(leased_first).await.into_iter();
         let (open, before) = (Open::begin(&node.root).await, node.keys_read().await);
+        let large = format!(
+            "INSERT INTO public.large SELECT {leased_first}0 + n, repeat('x', 1 << 20)
+            FROM generate_series(1, 5) n"
+        );
+        open.sql(&large).await.results();
         for round in 0..ROUNDS {
-            if round == 10 && name == "batch" {
-                open.sql(large).await.results();
-            }
             let message = match leased.next() {
                 Some(message) => message,
                 None => node.consume(1).await.remove(0),
@@ -192,7 +192,7 @@ async fn a_count_does_not_repeat_the_statements_before_it() {
         }
         // Repeating all earlier acks and cancels in each count would read thousands.
         let read = (node.keys_read().await - before) / ROUNDS;
-        assert!(read < 400, "{name}: {read} keys in a round");
+        assert!(read < 1_000, "{name}: {read} keys in a round");
         open.sql("COMMIT").await.results();
     }
 }
@@ -237,7 +237,7 @@ async fn a_long_transaction_counts_the_jobs_that_others_add_and_end() {
 }
 
 #[tokio::test]
-async fn a_nack_leaves_a_letter_unless_another_client_has_cancelled_its_job() {
+async fn a_nack_leaves_a_letter_unless_another_client_has_ended_its_job() {
     let node = Node::start().await;
     let queue = "CREATE CONSUMER GROUP 'g' ON public.dead WITH (ordered_by_key = true)";
     node.root.ok(queue).await;
@@ -257,29 +257,58 @@ async fn a_nack_leaves_a_letter_unless_another_client_has_cancelled_its_job() {
 }
 
 #[tokio::test]
+async fn a_count_follows_the_commands_of_a_shared_lease() {
+    let node = Node::start().await;
+    node.root
+        .ok("CREATE TOPIC public.letters;
+            CREATE CONSUMER GROUP 'g' ON public.letters WITH (ordered_by_key = true)")
+        .await;
+    node.publish(["a", "b"].map(String::from)).await;
+    let first = node.consume(2).await.remove(0);
+    let (all, _) = first.split_once(" OFFSETS").unwrap();
+    let [a, b] = ["a", "b"].map(|key| format!("CANCEL public.work KEY '{key}'"));
+    let spawn = format!("SPAWN {all} NAME 'c' INTO public.letters GROUP 'g' PAYLOAD '1'");
+    let letters = "ALTER CONSUMER GROUP 'g' ON public.work WITH (dead_letter = 'public.letters')";
+    let letter = "CANCEL public.letters KEY 'a'";
+    for (sql, expected) in [
+        (format!("ACK {first}; {a}; {b}"), [0, 1]),
+        (format!("ACK {all}; {a}; {b}"), [0, 0]),
+        (
+            format!("ACK public.work GROUP 'g' UPTO OFFSET 0; {a}; {b}"),
+            [0, 1],
+        ),
+        (format!("ACK {first}; {spawn}; ACK {all}; {a}; {b}"), [0, 1]),
+        (
+            format!("{letters}; NACK {all} WITH (reject = true); {a}; {letter}"),
+            [0, 1],
+        ),
+    ] {
+        let reply = node.root.sql(&format!("BEGIN; {sql}; ROLLBACK")).await;
+        assert_eq!(counts(&reply), expected, "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn a_count_beyond_the_limit_on_the_work_has_a_notice() {
     let node = Node::start().await;
     let open = Open::begin(&node.root).await;
-    let large = format!(
-        "PUBLISH INTO public.work VALUES ('k', '\"{}\"')",
-        "x".repeat(900_000)
+    let many = format!(
+        "PUBLISH INTO public.work VALUES {}",
+        ["('k', '1')"; 2_000].join(",")
     );
-    for _ in 0..4 {
-        open.sql(&large).await.results();
-    }
+    open.sql(&many).await.results();
     // Each new job of the key makes the count apply these messages again.
-    for published in 1..100 {
+    for published in 1..5_000 {
         node.publish(["k".to_owned()]).await;
         let reply = open.sql("CANCEL public.work KEY 'k'").await;
         if let Some(notice) = reply.results()[0]["notices"][0].as_str() {
             assert!(notice.contains("ignores the earlier"), "{notice}");
-            assert!(published > 10, "{published}");
             assert_eq!(counts(&reply), [published]);
             open.sql("COMMIT").await.results();
             let again = node.root.sql("CANCEL public.work KEY 'k'").await;
             return assert_eq!(counts(&again), [0]);
         }
-        assert_eq!(counts(&reply), [if published == 1 { 5 } else { 0 }]);
+        assert_eq!(counts(&reply), [if published == 1 { 2_001 } else { 0 }]);
     }
     panic!("the work has no limit");
 }

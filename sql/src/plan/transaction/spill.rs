@@ -224,8 +224,8 @@ impl Spill {
 
     fn add(&mut self, base: &Arc<dyn Snapshot>, part: &Envelope) -> Result<()> {
         let value = part.encode_to_vec();
-        let (mut size, bytes) = (self.size, value.len());
-        size.add_encoded(bytes, &part.commands);
+        let mut size = self.size;
+        size.add_encoded(value.len(), &part.commands);
         if size.counted() > TRANSACTION_MAX_BYTES {
             let message = format!(
                 "the transaction changes more than {TRANSACTION_MAX_BYTES} bytes; split it into \
@@ -244,7 +244,7 @@ impl Spill {
         let numbers = after_rollback(&part.expectations, &part.commands);
         self.defined.extend(defined_tables(None, &part.commands));
         if size.counted() <= PLAN_MAX_BYTES {
-            let summary = Summary::of(self.counts.1, &part.commands, bytes);
+            let summary = Summary::of(self.counts.1, &part.commands);
             self.summaries.push(summary);
         }
         self.numbers.0.extend(numbers.0);

@@ -1,6 +1,4 @@
 //! Selects the commands of a transaction that decide which messages a signal or a cancel reaches.
-//!
-//! Costs are in units of the work to examine one command, change or message.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,34 +16,21 @@ use super::Transaction;
 /// The hash of a message key or of a lease id.
 type Subject = u64;
 
-/// The subject of a command that can affect the messages of any key, such as `CLEAR TOPIC`.
-const ANY: Subject = 0;
-/// The subject of a command that can add jobs of any key, depending on all commands before it.
-const ALL: Subject = 1;
+/// The subject of a command that can affect the jobs of any key, such as a reset. Its effect can
+/// depend on all other commands.
+const ALL: Subject = 0;
 /// The subject of a cumulative ack.
-const UP_TO: Subject = 2;
+const UP_TO: Subject = 1;
 /// The subject of a command that only stores a step.
-const STEP: Subject = 3;
+const STEP: Subject = 2;
 
 /// The lease ids and offsets of jobs.
 type Leased = Vec<(String, Offset)>;
 /// Parts of commands, each with the number of its command in the transaction.
 type Numbered = Vec<(usize, Command)>;
 
-/// Parts of a transaction's commands, in order. They have no rows.
-pub struct Selection {
-    /// The cost of finding them.
-    pub cost: usize,
-    /// Each step may block on the disk.
-    pub lists: Box<dyn Iterator<Item = storage::Result<Numbered>> + Send>,
-}
-
-impl Selection {
-    /// The cost of applying a command or a message.
-    pub const APPLY_COST: usize = 256;
-    /// Number of the bytes that have a cost of 1 when they are read from disk or applied.
-    pub const BYTES_PER_COST: usize = 16;
-}
+/// Parts of a transaction's commands, in order and without rows. Each step may block on the disk.
+pub type Selection = Box<dyn Iterator<Item = storage::Result<Numbered>> + Send>;
 
 /// The commands that matter for one key.
 struct Wanted {
@@ -58,25 +43,30 @@ pub(super) struct Summary {
     numbers: Range<usize>,
     /// In ascending order.
     subjects: Vec<Subject>,
-    nacked: BTreeSet<(TopicId, String)>,
-    reading_cost: usize,
-    applying_cost: usize,
+    groups: BTreeSet<(TopicId, String)>,
 }
 
 impl Summary {
-    pub fn of(first: usize, commands: &[Command], bytes: usize) -> Arc<Summary> {
-        let mut subjects: Vec<_> = kinds(commands).flat_map(subjects).collect();
-        let applying_cost = Selection::APPLY_COST * subjects.len();
+    pub fn of(first: usize, commands: &[Command]) -> Arc<Summary> {
+        let mut subjects = Vec::new();
+        for kind in kinds(commands) {
+            subjects.extend(apart_from_messages(kind));
+            for (event, _) in kind.events() {
+                subjects.extend(event.targets.iter().map(|to| of_message(event, to)));
+            }
+        }
         subjects.sort_unstable();
         subjects.dedup();
         subjects.shrink_to_fit();
         Arc::new(Summary {
             numbers: first..first + commands.len(),
             subjects,
-            nacked: nacked_groups(commands),
-            reading_cost: reading_cost(commands) + bytes / Selection::BYTES_PER_COST,
-            applying_cost,
+            groups: leasing_groups(commands),
         })
+    }
+
+    fn has(&self, subject: Subject) -> bool {
+        self.subjects.binary_search(&subject).is_ok()
     }
 }
 
@@ -84,23 +74,15 @@ impl Transaction {
     /// Returns the commands so far that can change what `notify` reaches. `leased` has its jobs
     /// with a lease, or is `None` if commands about other jobs matter too.
     pub fn commands_for(&self, notify: &Notify, leased: Option<Leased>) -> Selection {
-        let needs_all = (self.summaries().iter()).any(|of| of.subjects.binary_search(&ALL).is_ok())
-            || kinds(&self.commands).any(adds_any_jobs)
-            // Children have no key.
-            || notify.key.is_empty();
+        let needs_all = of_key(&notify.key) == ALL
+            || self.summaries().iter().any(|part| part.has(ALL))
+            || kinds(&self.commands).any(|kind| apart_from_messages(kind) == Some(ALL));
         let wanted = leased.filter(|_| !needs_all).map(|leased| {
             let leases = leased.iter().flat_map(|(lease, _)| [subject(lease), UP_TO]);
-            let subjects = leases.chain([ANY, subject(&notify.key)]).collect();
+            let subjects = leases.chain([subject(&notify.key)]).collect();
             Wanted { subjects, leased }
         });
         self.select(0, wanted)
-    }
-
-    /// Returns the topics and names of the groups in which the transaction has a nack.
-    pub fn nacked_groups(&self) -> BTreeSet<(TopicId, String)> {
-        let mut all = nacked_groups(&self.commands);
-        all.extend((self.summaries().iter()).flat_map(|of| of.nacked.iter().cloned()));
-        all
     }
 
     /// Returns the commands for all keys, from that with the number `first` on.
@@ -108,12 +90,14 @@ impl Transaction {
         self.select(first, None)
     }
 
-    /// Returns the cost of finding and applying the commands for all keys.
-    pub fn cost_of_all_commands(&self) -> usize {
-        let on_disk = self.summaries().iter().filter(|of| of.applying_cost > 0);
-        let on_disk: usize = on_disk.map(|of| of.reading_cost + of.applying_cost).sum();
-        let applied = kinds(&self.commands).flat_map(subjects).count();
-        on_disk + reading_cost(&self.commands) + Selection::APPLY_COST * applied
+    /// Returns the topics and names of the groups whose leased jobs the transaction acks, nacks or
+    /// gives a child.
+    pub fn leasing_groups(&self) -> BTreeSet<(TopicId, String)> {
+        let mut all = leasing_groups(&self.commands);
+        for part in self.summaries() {
+            all.extend(part.groups.iter().cloned());
+        }
+        all
     }
 
     fn summaries(&self) -> &[Arc<Summary>] {
@@ -123,35 +107,21 @@ impl Transaction {
     /// Selects the wanted commands, or all.
     fn select(&self, first: usize, wanted: Option<Wanted>) -> Selection {
         let has_wanted = |part: &Summary| match &wanted {
-            Some(wanted) => wanted
-                .subjects
-                .iter()
-                .any(|of| part.subjects.binary_search(of).is_ok()),
+            Some(wanted) => wanted.subjects.iter().any(|subject| part.has(*subject)),
             None => !part.subjects.is_empty(),
         };
         let parts: Vec<_> = (0..)
             .zip(self.summaries().iter().cloned())
             .filter(|(_, part)| part.numbers.end > first && has_wanted(part))
             .collect();
-        let last = select(
-            self.spilled_counts().1,
-            &self.commands,
-            first,
-            wanted.as_ref(),
-        );
-        let reading: usize = parts.iter().map(|(_, part)| part.reading_cost).sum();
-        let unread = self
-            .commands
-            .get(first.saturating_sub(self.spilled_counts().1)..);
+        let (_, on_disk) = self.spilled_counts();
+        let last = select(on_disk, &self.commands, first, wanted.as_ref());
         let spill = self.spilled().filter(|_| !parts.is_empty()).cloned();
-        let on_disk = parts.into_iter().filter_map(move |(number, summary)| {
+        let parts = parts.into_iter().filter_map(move |(number, summary)| {
             let part = spill.as_ref()?.part(number);
             Some(part.map(|of| select(summary.numbers.start, &of.commands, first, wanted.as_ref())))
         });
-        Selection {
-            cost: reading + reading_cost(unread.unwrap_or_default()),
-            lists: Box::new(on_disk.chain([Ok(last)])),
-        }
+        Box::new(parts.chain([Ok(last)]))
     }
 }
 
@@ -160,11 +130,8 @@ impl Transaction {
 fn select(start: usize, commands: &[Command], first: usize, wanted: Option<&Wanted>) -> Numbered {
     let is_wanted = |subject| wanted.is_none_or(|wanted| wanted.subjects.contains(&subject));
     let mut selected = Vec::new();
-    for (at, command) in commands
-        .iter()
-        .enumerate()
-        .skip(first.saturating_sub(start))
-    {
+    let skipped = first.saturating_sub(start);
+    for (at, command) in commands.iter().enumerate().skip(skipped) {
         let Some(kind) = &command.kind else { continue };
         let mut add = |kind: CommandKind| selected.push((start + at, kind.into()));
         if apart_from_messages(kind).is_some_and(is_wanted) {
@@ -208,19 +175,13 @@ impl Wanted {
                 match &mut part {
                     CommandKind::Ack(ack) => ack.offsets = vec![*offset],
                     CommandKind::Nack(nack) => nack.offsets = vec![*offset],
+                    CommandKind::Spawn(spawn) => spawn.message.offset = Some(*offset),
                     _ => {}
                 }
                 add(part);
             }
         }
     }
-}
-
-/// Returns the subjects of a command and of its messages.
-fn subjects(kind: &CommandKind) -> impl Iterator<Item = Subject> {
-    let messages =
-        (kind.events()).flat_map(|(event, _)| event.targets.iter().map(|to| of_message(event, to)));
-    apart_from_messages(kind).into_iter().chain(messages)
 }
 
 /// Returns the subject of a command, without the messages that it appends.
@@ -230,9 +191,9 @@ fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
         Write(write) => {
             let ranges = write.delete_ranges.iter().map(|range| &range.start);
             let mut keys = ranges.chain(write.changes.iter().map(|change| &change.key));
-            keys.any(|key| !is_of_rows(key)).then_some(ANY)
+            keys.any(|key| !is_of_rows(key)).then_some(ALL)
         }
-        Notify(cancel) if cancel.signal.is_none() => Some(subject(&cancel.key)),
+        Notify(cancel) if cancel.signal.is_none() => Some(of_key(&cancel.key)),
         Ack(ack) if ack.upto_offset.is_some() => Some(UP_TO),
         Ack(ack) => Some(subject(&ack.lease_id)),
         Nack(nack) => Some(subject(&nack.lease_id)),
@@ -240,34 +201,25 @@ fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
         Notify(_) | StoreStep(_) => Some(STEP),
         Publish(_) | Fence(_) | Audit(_) | AdvanceSequence(_) | UseBytes(_) | CountMessages(_)
         | RequireVersion(_) | Relay(_) => None,
-        _ if adds_any_jobs(kind) => Some(ALL),
-        _ => Some(ANY),
+        _ => Some(ALL),
     }
 }
 
-fn adds_any_jobs(kind: &CommandKind) -> bool {
-    use CommandKind::*;
-    matches!(kind, Reset(_) | ArrangeGroup(_) | Redrive(_))
+/// Returns the subject of a signal or a cancel. The children of all jobs have the empty key.
+fn of_key(key: &str) -> Subject {
+    if key.is_empty() { ALL } else { subject(key) }
 }
 
-fn nacked_groups(commands: &[Command]) -> BTreeSet<(TopicId, String)> {
-    let groups = kinds(commands).filter_map(|kind| match kind {
-        CommandKind::Nack(nack) => Some((nack.topic_id, nack.group.as_str())),
+fn leasing_groups(commands: &[Command]) -> BTreeSet<(TopicId, String)> {
+    let mut groups = BTreeSet::new();
+    groups.extend(kinds(commands).filter_map(|kind| match kind {
+        CommandKind::Ack(ack) => Some((ack.topic_id, &ack.group)),
+        CommandKind::Nack(nack) => Some((nack.topic_id, &nack.group)),
+        CommandKind::Spawn(spawn) => Some((spawn.message.topic_id, &spawn.message.group)),
         _ => None,
-    });
-    let mut distinct = BTreeSet::new();
-    distinct.extend(groups);
-    let owned = |(topic, group): (TopicId, &str)| (topic, group.to_owned());
-    distinct.into_iter().map(owned).collect()
-}
-
-fn reading_cost(commands: &[Command]) -> usize {
-    let parts = kinds(commands).map(|kind| match kind {
-        CommandKind::Write(write) => write.changes.len(),
-        CommandKind::Publish(publish) => publish.messages.len(),
-        _ => 0,
-    });
-    commands.len() + parts.sum::<usize>()
+    }));
+    let owned = |(topic, group): (TopicId, &String)| (topic, group.clone());
+    groups.into_iter().map(owned).collect()
 }
 
 fn kinds(commands: &[Command]) -> impl Iterator<Item = &CommandKind> {

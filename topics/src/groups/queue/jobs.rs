@@ -9,7 +9,7 @@ use types::history::{Delivery, DeliveryOutcome};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::{Error, ErrorCode};
 
-use super::notify::{Aim, item_at, search, still_indexing};
+use super::notify::{item_at, search, still_indexing};
 use super::records::Status;
 use crate::fetch::{self, Fetched};
 use crate::groups::failure::{CommandFailure, into_result};
@@ -45,7 +45,7 @@ pub fn jobs(read: &dyn Read, cancel: &Notify) -> Result<types::Result<Vec<Job>>>
 }
 
 fn list(read: &dyn Read, cancel: &Notify) -> std::result::Result<Vec<Job>, CommandFailure> {
-    let (mut groups, mut jobs) = (search(read, cancel, Aim::First)?, Vec::new());
+    let (mut groups, mut jobs) = (search(read, cancel, false)?, Vec::new());
     groups.retain(|group| group.options.ordered_by_key);
     if groups.iter().any(|group| group.is_cut_off) {
         let message = "too many messages wait under this key to list them; try again when the \

@@ -44,7 +44,6 @@ pub mod notify;
 pub mod numbers;
 pub mod options;
 pub mod pending;
-pub mod reach;
 pub mod records;
 pub mod removal;
 pub mod repair;

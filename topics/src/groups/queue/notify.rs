@@ -69,13 +69,34 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
 /// `VALUE_TOO_LARGE` if a limit has ended the search before it found any. `OVERLOADED` if it may
 /// have missed a job for another reason.
 pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
-    let groups = search(read, command, Aim::First)?;
+    let groups = search(read, command, false)?;
     Ok(check_complete(&groups, command).and_then(|()| count(&groups)))
+}
+
+/// Returns the lease id and the offset of each job with a lease that the command may reach.
+/// Returns `None` if it may also reach descendants, which have other leases.
+pub fn leased_jobs(
+    read: &dyn Read,
+    command: &Notify,
+) -> storage::Result<Option<Vec<(String, Offset)>>> {
+    let mut cancel = command.clone();
+    let (is_signal, mut leased) = (cancel.signal.take().is_some(), Vec::new());
+    for search in search(read, &cancel, false)? {
+        if !is_signal && !search.families.is_empty() {
+            return Ok(None);
+        }
+        for found in &search.found {
+            let place = (command.topic_id, search.group.as_str(), found.partition);
+            let lease = item_at(read, place, found.offset)?.lease();
+            leased.extend(lease.map(|lease| (lease.text(), found.offset)));
+        }
+    }
+    Ok(Some(leased))
 }
 
 /// Returns true if all messages that a cancel would reach are cancelled already.
 pub fn is_redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<bool> {
-    for search in search(read, command, Aim::First)? {
+    for search in search(read, command, false)? {
         if !search.families.is_empty() {
             return Ok(false);
         }
@@ -108,11 +129,7 @@ fn run(
     at: ApplyContext,
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
-    let aim = match Feature::KeptSteps.is_in(at.apply_version) {
-        true => Aim::Waiting,
-        false => Aim::First,
-    };
-    let mut groups = search(batch, command, aim)?;
+    let mut groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
     if Feature::CompleteSearches.is_in(at.apply_version) {
         check_complete(&groups, command)?;
         for search in groups.iter_mut().filter(|of| of.misses_families) {
@@ -127,24 +144,13 @@ fn run(
     Ok(CommandResult::Reached(count))
 }
 
-/// The messages that the search for a signal finds. That for a cancel finds all.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Aim {
-    First,
-    /// The first that waits for the signal, or else the first.
-    Waiting,
-    /// All up to the first without a lease.
-    Unleased,
-}
-
 /// The search for the messages of a command in one group.
-#[derive(PartialEq)]
 pub(super) struct Search {
     pub group: String,
     pub options: GroupOptions,
     pub found: Vec<Found>,
     /// For a cancel, one unfinished descendant of each job of the key, which may have ended.
-    pub families: Vec<Link>,
+    families: Vec<Link>,
     /// Number of the messages that were read.
     messages: usize,
     /// Their size, in bytes.
@@ -159,7 +165,7 @@ pub(super) struct Search {
     misses_families: bool,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 pub(super) struct Found {
     pub partition: PartitionId,
     pub offset: Offset,
@@ -211,9 +217,14 @@ fn count(groups: &[Search]) -> types::Result<u64> {
     Ok(count)
 }
 
-pub(super) fn search(read: &dyn Read, command: &Notify, aim: Aim) -> storage::Result<Vec<Search>> {
+pub(super) fn search(
+    read: &dyn Read,
+    command: &Notify,
+    prefers_waits: bool,
+) -> storage::Result<Vec<Search>> {
     let mut groups = Vec::new();
     let is_signal = command.signal.is_some();
+    let preferred = command.signal.as_ref().filter(|_| prefers_waits);
     // The purge may have passed the signals already.
     if is_signal && purges::is_unfinished(read, &command.sender)? {
         return Ok(groups);
@@ -238,9 +249,9 @@ pub(super) fn search(read: &dyn Read, command: &Notify, aim: Aim) -> storage::Re
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
         let ownerless = (command.reaches_ownerless != Some(false)).then_some("");
         for owner in owner.into_iter().chain(ownerless) {
-            search.walk(read, command, owner, aim)?;
+            search.walk(read, command, owner, preferred)?;
         }
-        if is_signal && aim != Aim::Unleased {
+        if is_signal {
             search
                 .found
                 .sort_by_key(|found| (!found.waits, found.version));
@@ -308,14 +319,14 @@ impl Search {
     }
 
     /// Adds the messages that the command reaches in the chain of an owner, if there is one.
+    /// For a signal, these are the first one, and the first that waits for `preferred`.
     fn walk(
         &mut self,
         read: &dyn Read,
         command: &Notify,
         owner: &str,
-        aim: Aim,
+        preferred: Option<&Signal>,
     ) -> storage::Result<()> {
-        let preferred = command.signal.as_ref().filter(|_| aim == Aim::Waiting);
         let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
         let Some(number) = chain_of(&self.options, sender) else {
             return Ok(());
@@ -389,7 +400,7 @@ impl Search {
             });
             if preferred.is_some() && !waits {
                 waits_end = Some(cursor.queue.unwrap_or_default().granted_end);
-            } else if is_signal && (aim != Aim::Unleased || item.lease().is_none()) {
+            } else if is_signal {
                 break;
             }
         }

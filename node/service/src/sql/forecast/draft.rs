@@ -4,18 +4,13 @@ use std::collections::BTreeSet;
 
 use raft::Stamps;
 use raft::apply::{ApplyFailure, apply_entry};
-use sql::Selection;
 use storage::Batch;
 use topics::groups;
 use types::command::{Command, Entry, Envelope, Notify};
 use types::ids::LogIndex;
-use types::outcome::Outcome;
 use types::{Error, ErrorCode};
 
 use crate::state::consensus::View;
-
-/// Number of the keys that a typical command or message changes.
-const COMMAND_KEYS: usize = 4;
 
 /// A signal or a cancel, with the latest state and the time.
 pub(in crate::sql) struct Question {
@@ -42,12 +37,12 @@ impl Draft {
         }
     }
 
-    /// Returns false if the command is refused. It has no effect then; the commit reports it.
+    /// Applies a command. One that is refused has no effect; the commit reports it.
     ///
     /// # Errors
     /// WRITE_CONFLICT if the command does not fit the state. Its expectations are not checked, so
     /// that is no sign of damage.
-    pub fn apply(&mut self, at: &Question, command: Command) -> sql::Result<bool> {
+    pub fn apply(&mut self, at: &Question, command: Command) -> sql::Result<()> {
         self.commands += 1;
         let entry = Entry {
             apply_version: at.apply_version,
@@ -60,7 +55,7 @@ impl Draft {
         };
         let index = self.index + self.commands as LogIndex;
         match apply_entry(&mut self.batch, index, &entry, &BTreeSet::new()) {
-            Ok(outcomes) => Ok(matches!(outcomes[..], [Outcome::Applied(_)])),
+            Ok(_) => Ok(()),
             Err(ApplyFailure::Storage(error)) => Err(error.into()),
             Err(_) => Err(conflict()),
         }
@@ -76,16 +71,9 @@ impl Draft {
             count => Ok(count??),
         }
     }
-
-    /// Estimates the cost of the commands, in the units of [`Selection`].
-    pub fn into_cost(self) -> usize {
-        let bytes = self.batch.size_bytes() / Selection::BYTES_PER_COST;
-        let keys = self.batch.into_ops().len();
-        bytes + Selection::APPLY_COST * self.commands.max(keys / COMMAND_KEYS)
-    }
 }
 
-pub(super) fn conflict() -> sql::Failure {
+fn conflict() -> sql::Failure {
     let message = "could not serialize access due to a concurrent change of a topic";
     Error::new(ErrorCode::WriteConflict, message).into()
 }

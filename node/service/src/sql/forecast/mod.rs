@@ -1,43 +1,45 @@
 //! Counts the messages that a signal or a cancel would reach if its transaction committed now.
 //!
 //! A count applies the earlier commands that matter for its key to a [`Draft`] on the latest state.
-//! Once such counts have cost more than all commands would, a [`Kept`] draft gets them all, and
-//! further counts only add the new ones. The work has a limit, beyond which a number that the kept
-//! draft cannot give is that of the committed state.
+//! Once such counts have taken a while, a [`Kept`] draft gets all commands, and further counts only
+//! add the new ones. That draft serves until the client can have seen a later state.
+//!
+//! Both repeat work that the commit does once, so their time has a limit.
 
 mod draft;
 mod kept;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use sql::shares::Share;
 use sql::{Selection, Statement, Transaction};
-use topics::groups::{self, Reach};
+use topics::groups;
 use types::Result;
+use types::command::Command;
+use types::ids::{Offset, TopicId};
 
 use self::draft::Draft;
 pub(super) use self::draft::Question;
 use self::kept::Kept;
 use super::threads::StatementThreads;
-use crate::limits::{FORECAST_COMMANDS_MAX, FORECAST_COMMANDS_PER_COUNT};
+use crate::limits::{FORECAST_WORK_MAX_MS, FORECAST_WORK_PER_COUNT_MS};
 use crate::state::consensus::Consensus;
 
-/// The cost of the counts below which a transaction keeps no draft.
-const KEPT_MIN_COST: usize = 128 * Selection::APPLY_COST;
+/// The time of the counts below which a transaction keeps no draft.
+const KEPT_AFTER: Duration = Duration::from_millis(20);
 
 /// The state that a transaction keeps between the counts of its signals and cancels.
 #[derive(Default)]
 pub(super) struct Forecast {
-    /// The cost of the counts that have kept nothing, since the last kept draft was begun.
-    wasted: usize,
-    /// True if the next count begins a new kept draft.
-    is_due: bool,
     kept: Option<Kept>,
-    /// The cost of all counts that have kept nothing, less an allowance for each count.
-    spent: usize,
-    /// The last result of [`Transaction::cost_of_all_commands`].
-    cost_of_all: usize,
+    /// The time that it took to begin the last kept draft.
+    begun_in: Duration,
+    /// The time of the counts for one key since then.
+    wasted: Duration,
+    /// The time of both, in the whole transaction, less an allowance for each count.
+    spent: Duration,
 }
 
 /// The number of the messages that a signal or a cancel reaches.
@@ -134,65 +136,119 @@ impl Forecast {
         question: &Arc<Question>,
         earlier: &Transaction,
     ) -> Result<Option<u64>> {
-        self.spent =
-            (self.spent).saturating_sub(FORECAST_COMMANDS_PER_COUNT * Selection::APPLY_COST);
-        if std::mem::take(&mut self.is_due) {
-            self.kept = Some(Kept::on(&question.view, Arc::clone(&worker.memory)));
+        let allowance = Duration::from_millis(FORECAST_WORK_PER_COUNT_MS);
+        self.spent = self.spent.saturating_sub(allowance);
+        if let Some(count) = self.count_with_all(worker, question, earlier).await? {
+            return Ok(Some(count));
         }
-        if let Some(mut kept) = self.kept.take() {
-            let (added, question) = (kept.take_new(earlier), Arc::clone(question));
-            // After a failure, the count for one key decides, and reports any error.
-            let count = move || Ok(kept.count(added, &question).ok().zip(Some(kept)));
-            let (count, kept) = worker.run(count).await?.unzip();
-            self.kept = kept;
-            if let Some(count) = count.flatten() {
-                return Ok(Some(count));
-            }
-        }
-        if self.spent > FORECAST_COMMANDS_MAX * Selection::APPLY_COST + self.cost_of_all {
+        if self.time_left().is_zero() {
             return Ok(None);
         }
-        let (count, cost) = count_for_key(worker, Arc::clone(question), earlier).await?;
-        (self.wasted, self.spent) = (self.wasted + cost, self.spent + cost);
-        if self.wasted >= KEPT_MIN_COST.max(self.cost_of_all) {
-            self.cost_of_all = earlier.cost_of_all_commands();
-            if self.wasted >= self.cost_of_all {
-                (self.wasted, self.is_due) = (0, true);
-            }
+        self.count_for_key(worker, question, earlier).await
+    }
+
+    fn time_left(&self) -> Duration {
+        Duration::from_millis(FORECAST_WORK_MAX_MS).saturating_sub(self.spent)
+    }
+
+    /// Counts on the kept draft, or on a new one if that is worth its time.
+    async fn count_with_all(
+        &mut self,
+        worker: &Worker<'_>,
+        question: &Arc<Question>,
+        earlier: &Transaction,
+    ) -> Result<Option<u64>> {
+        let (view, left) = (&question.view, self.time_left());
+        let is_due = self.wasted >= KEPT_AFTER.max(self.begun_in) && left > self.begun_in;
+        // A new command is applied only once, so it needs no limit.
+        let (mut kept, limit) = match self.kept.take() {
+            Some(kept) if kept.is_fresh || kept.index == view.index => (kept, None),
+            _ if is_due => (Kept::on(view, Arc::clone(&worker.memory)), Some(left)),
+            _ => return Ok(None),
+        };
+        let (new, question) = (earlier.commands_from(kept.commands), Arc::clone(question));
+        (kept.commands, kept.is_fresh) = (earlier.command_count(), true);
+        let count = move || {
+            let add = |number, command| kept.add(&question, number, &command);
+            let (is_whole, time) = apply_within(limit.unwrap_or(Duration::MAX), new, add)?;
+            let count = is_whole.then(|| kept.draft.reached(&question.notify));
+            Ok((count.transpose()?, is_whole.then_some(kept), time))
+        };
+        let (count, kept, time) = worker.run(count).await?;
+        self.kept = kept;
+        if limit.is_some() {
+            (self.begun_in, self.wasted, self.spent) = (time, Duration::ZERO, self.spent + time);
         }
-        Ok(Some(count))
+        Ok(count)
+    }
+
+    /// Counts on a new draft with only the commands that matter for the key.
+    async fn count_for_key(
+        &mut self,
+        worker: &Worker<'_>,
+        question: &Arc<Question>,
+        earlier: &Transaction,
+    ) -> Result<Option<u64>> {
+        let (groups, mut time) = timed(|| earlier.leasing_groups());
+        let mut leased = Some(Vec::new());
+        if !groups.is_empty() {
+            let question = Arc::clone(question);
+            let find = move || Ok(timed(|| leased_jobs(&question, &groups)));
+            let (found, finding) = worker.run(find).await?;
+            (leased, time) = (worker.consensus.stored(found)?, time + finding);
+        }
+        let (commands, selecting) = timed(|| earlier.commands_for(&question.notify, leased));
+        let (limit, question) = (self.time_left(), Arc::clone(question));
+        let count = move || {
+            let mut draft = Draft::on(&question.view);
+            let apply = |_, command| draft.apply(&question, command).map(|()| true);
+            let (is_whole, time) = apply_within(limit, commands, apply)?;
+            let count = is_whole.then(|| draft.reached(&question.notify));
+            Ok((count.transpose()?, time))
+        };
+        let (count, applying) = worker.run(count).await?;
+        time += selecting + applying;
+        (self.wasted, self.spent) = (self.wasted + time, self.spent + time);
+        Ok(count)
     }
 }
 
-/// Counts on a new draft with only the commands that matter. Also returns the cost.
-async fn count_for_key(
-    worker: &Worker<'_>,
-    question: Arc<Question>,
-    earlier: &Transaction,
-) -> Result<(u64, usize)> {
-    let (asked, nacked) = (Arc::clone(&question), earlier.nacked_groups());
-    let leased = move || {
-        let (state, notify) = (&*asked.view.state, &asked.notify);
-        for (topic, group) in nacked {
-            let letters = groups::options(state, topic, &group)?.and_then(|of| of.dead_letter);
-            // Any of these nacks may append a dead letter with the key.
-            if letters.is_some_and(|letters| letters.topic_id == notify.topic_id) {
-                return Ok(None);
+/// Same as [`groups::leased_jobs`]. Also returns `None` if a job of one of these groups can become
+/// a dead letter with the key.
+fn leased_jobs(
+    question: &Question,
+    groups: &BTreeSet<(TopicId, String)>,
+) -> storage::Result<Option<Vec<(String, Offset)>>> {
+    let (state, notify) = (&*question.view.state, &question.notify);
+    for (topic, group) in groups {
+        let letters = groups::options(state, *topic, group)?.and_then(|of| of.dead_letter);
+        if letters.is_some_and(|letters| letters.topic_id == notify.topic_id) {
+            return Ok(None);
+        }
+    }
+    groups::leased_jobs(state, notify)
+}
+
+/// Calls `apply` for each command, until it returns false or the time is up. Returns true if it has
+/// taken all commands, and the time for that.
+fn apply_within(
+    limit: Duration,
+    commands: Selection,
+    mut apply: impl FnMut(usize, Command) -> sql::Result<bool>,
+) -> sql::Result<(bool, Duration)> {
+    let began = Instant::now();
+    for list in commands {
+        for (number, command) in list? {
+            sql::work::step(1)?;
+            if began.elapsed() > limit || !apply(number, command)? {
+                return Ok((false, began.elapsed()));
             }
         }
-        Ok(Reach::of(state, notify)?.leased())
-    };
-    let selection = earlier.commands_for(&question.notify, worker.run(leased).await?);
-    let count = move || {
-        let mut draft = Draft::on(&question.view);
-        for list in selection.lists {
-            for (_, command) in list? {
-                sql::work::step(1)?;
-                draft.apply(&question, command)?;
-            }
-        }
-        let count = draft.reached(&question.notify)?;
-        Ok((count, selection.cost + draft.into_cost()))
-    };
-    worker.run(count).await
+    }
+    Ok((true, began.elapsed()))
+}
+
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let began = Instant::now();
+    (work(), began.elapsed())
 }

@@ -1,6 +1,8 @@
 //! The number of a signal or a cancel includes the earlier statements of its transaction.
 
-use cluster_tests::{Cluster, Reply, User};
+use std::time::Duration;
+
+use cluster_tests::{Cluster, Reply, User, wait};
 use serde_json::Value;
 
 use crate::messages::steps::{SCHEMA, chat, lease};
@@ -234,6 +236,35 @@ async fn a_long_transaction_counts_the_jobs_that_others_add_and_end() {
         .ok("PUBLISH INTO public.dead VALUES ('late', '1')")
         .await;
     assert_eq!(run("CANCEL public.dead KEY 'late'").await, [1]);
+}
+
+#[tokio::test]
+async fn a_count_includes_a_commit_that_its_request_has_seen() {
+    let node = Node::start().await;
+    let (open, other) = (Open::begin(&node.root).await, Open::begin(&node.root).await);
+    let insert = "INSERT INTO public.done VALUES (1) ON CONFLICT DO NOTHING";
+    let job = format!("{insert}; PUBLISH INTO public.work VALUES ('late', '1')");
+    other.sql(&job).await.results();
+    let pairs = "PUBLISH INTO public.work VALUES ('k', '1'); CANCEL public.work KEY 'k';";
+    let first = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {}", pairs.repeat(40));
+    open.sql(&first).await.results();
+    // The other transaction commits during the pairs, or else the insert waits for it.
+    let long = format!(
+        "{} {insert}; CANCEL public.work KEY 'late'",
+        pairs.repeat(150)
+    );
+    let commit = async {
+        let running = "SELECT pid FROM system.activity WHERE state = 'active' \
+                       AND query LIKE 'PUBLISH%'";
+        wait::until("the request runs", Duration::from_secs(15), async || {
+            node.root.rows(running).await.pop()
+        })
+        .await;
+        other.sql("COMMIT").await.results();
+    };
+    let (reply, ()) = tokio::join!(open.sql(&long), commit);
+    assert_eq!(reply.results()[300]["row_count"], 0);
+    assert_eq!(counts(&reply).pop(), Some(1));
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use sql::{Selection, Statement, Transaction};
 use topics::groups;
 use types::Result;
 use types::command::Command;
-use types::ids::{Offset, TopicId};
+use types::ids::{LogIndex, Offset, TopicId};
 
 use self::draft::Draft;
 pub(super) use self::draft::Question;
@@ -77,14 +77,18 @@ impl Forecast {
         }
     }
 
-    /// Expires the forecast if this statement can have shown a later commit to the client.
-    /// `has_moved` is true if the transaction took a later snapshot during the statement.
-    pub fn follow(&mut self, statement: &Statement, has_moved: bool) {
+    /// Forgets a draft that is older than the transaction's snapshot, which has this log index.
+    pub fn move_to(&mut self, snapshot: LogIndex) {
+        self.kept.take_if(|kept| kept.index < snapshot);
+    }
+
+    /// Expires the forecast if this statement can have shown a commit that the snapshot lacks.
+    pub fn follow(&mut self, statement: &Statement) {
         let stays_fresh = match statement {
-            Statement::ExecuteAs(execute) => return self.follow(&execute.statement, has_moved),
+            Statement::ExecuteAs(execute) => return self.follow(&execute.statement),
             _ if sql::runs_query(statement) => false,
-            Statement::Insert(_) => !has_moved,
-            Statement::Notify(_)
+            Statement::Insert(_)
+            | Statement::Notify(_)
             | Statement::Publish(_)
             | Statement::Ack(_)
             | Statement::Nack(_)

@@ -124,7 +124,6 @@ impl InTransaction<'_, '_> {
         // If this request is cancelled, its client does not know which changes were made. The
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
-        let index = open.index;
         let result = match class {
             Class::Control(Control::Commit) => {
                 let copies = std::mem::take(&mut open.copies);
@@ -175,8 +174,7 @@ impl InTransaction<'_, '_> {
                 self.evaluate_in(at, open).await
             }
         };
-        let has_moved = open.index != index;
-        open.forecast.follow(&self.cx.statements[at], has_moved);
+        open.forecast.follow(&self.cx.statements[at]);
         open.failed = result.is_err();
         if open.failed {
             open.release_failed();
@@ -245,6 +243,7 @@ impl InTransaction<'_, '_> {
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         } else if statement.notifies() {
+            open.forecast.move_to(open.index);
             let earlier = (&mut open.forecast, Some(&open.changes));
             let count = steps::count_reached(self.cx, at, &mut evaluated, true, earlier);
             Box::pin(count).await?;

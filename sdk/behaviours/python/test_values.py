@@ -32,6 +32,14 @@ def test_a_list_of_objects_is_json(root):
     assert row == {"doc": values, "docs": values, "nested": ["text", values]}
 
 
+def test_a_result_has_its_notices(root):
+    notify = "DO $$ BEGIN RAISE NOTICE 'seen'; END $$"
+    assert root.sql(notify).notices == ["seen"]
+    with root.transaction() as transaction:
+        assert transaction.sql(notify).notices == ["seen"]
+        assert transaction.sql("SELECT 1").notices == []
+
+
 def test_an_older_node_takes_a_form_with_a_list(root, ns, tmp_path):
     def older(path, body, forward):
         if b"json_params" not in body:

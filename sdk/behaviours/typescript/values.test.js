@@ -25,6 +25,16 @@ describe("values", { concurrency: 3 }, () => {
     }
   });
 
+  test("a_result_has_its_notices", async () => {
+    const { root } = await setUp();
+    const notify = "DO $$ BEGIN RAISE NOTICE 'seen'; END $$";
+    for (const result of [await root.sql(notify), await root.transaction((tx) => tx.sql(notify))]) {
+      assert.deepEqual(result.notices, ["seen"]);
+      assert.deepEqual({ ...result }, { rows: [], columns: [], rowCount: 0 });
+    }
+    assert.equal((await root.sql("SELECT 1")).notices, undefined);
+  });
+
   test("an_older_node_takes_a_form_with_a_list", async (t) => {
     const { root, ns } = await setUp();
     await root.sql("CREATE TABLE t (docs JSONB[], f FILE)");

@@ -22,6 +22,8 @@ export interface Result<R = Row> {
   rowCount: number;
   /** The log index of the commit, if the statement has committed a write. */
   logIndex?: number;
+  /** What the statement has skipped or ignored, and the texts of `RAISE NOTICE`, if there are any. */
+  notices?: string[];
 }
 
 /** A statement as the server takes it. */
@@ -37,6 +39,7 @@ export interface ResultBody {
   rows?: unknown[][];
   row_count: number;
   receipt?: { index: number };
+  notices?: string[];
   /** Older nodes have only the tag instead of the next two fields. */
   tag?: string;
   rolled_back?: boolean;
@@ -57,6 +60,8 @@ export function result<R>(body: ResultBody | undefined, vectors: Vectors): Resul
   );
   const rowCount = body?.row_count ?? 0;
   const decoded = { rows: rows as R[], columns: columns.map(([name]) => name), rowCount };
+  // Like `logIndex`, it is not enumerable.
+  Object.defineProperty(decoded, "notices", { value: body?.notices, writable: true });
   return withLogIndex(decoded, body?.receipt?.index);
 }
 

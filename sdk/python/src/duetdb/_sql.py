@@ -55,6 +55,8 @@ class Result(list[Row]):
         self.row_count: int = body["row_count"]
         #: The log index of the commit, if the statement has committed a write.
         self.log_index: int | None = body.get("receipt", {}).get("index")
+        #: What the statement has skipped or ignored, and the texts of `RAISE NOTICE`.
+        self.notices: list[str] = body.get("notices", [])
         decoders = [decoder(column, vectors) for column in schema]
         #: The values of each row, in the order of `columns`.
         self.tuples: list[tuple[Any, ...]] = [

@@ -19,6 +19,14 @@ async fn a_list_of_objects_is_json() {
 }
 
 #[tokio::test]
+async fn a_result_has_its_notices() {
+    let app = App::start(1).await;
+    let notify = "DO $$ BEGIN RAISE NOTICE 'seen'; END $$";
+    let reply = app.cluster.client().sql(notify).await.unwrap();
+    assert_eq!(reply.results[0].notices, ["seen"]);
+}
+
+#[tokio::test]
 async fn a_job_gets_json_elements_unchanged() {
     let app = App::start(1).await;
     let insert = r#"INSERT INTO app.questions (id, doc, docs)

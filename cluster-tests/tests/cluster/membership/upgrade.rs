@@ -212,6 +212,7 @@ async fn a_group_of_the_older_build_has_tenants_priorities_and_notes_after_the_u
         noted.as_str(),
         long.as_str(),
         "ALTER SYSTEM SET json_as_json = all",
+        "CANCEL public.work KEY 'none' WITH (exact = true)",
         "PUBLISH INTO public.work (payload, tenant, priority) VALUES ('1', 'a', 4), ('1', 'a', 2)",
         "ALTER TOPIC public.work ADD SOURCE public.asked ON DELETE PRIORITY (1)",
         "CREATE POLICY closed ON TOPIC public.work USING (false)",

@@ -1,9 +1,9 @@
 //! The number of a signal or a cancel includes the earlier statements of its transaction.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_tests::{Cluster, Reply, User, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::messages::steps::{SCHEMA, chat, lease};
 use crate::transactions::open_transactions::Open;
@@ -320,7 +320,7 @@ async fn a_count_follows_the_commands_of_a_shared_lease() {
 }
 
 #[tokio::test]
-async fn a_count_beyond_the_limit_on_the_work_has_a_notice() {
+async fn a_count_beyond_the_limit_on_the_work_is_exact_or_has_a_notice() {
     let node = Node::start().await;
     let open = Open::begin(&node.root).await;
     let many = format!(
@@ -329,17 +329,38 @@ async fn a_count_beyond_the_limit_on_the_work_has_a_notice() {
     );
     open.sql(&many).await.results();
     // Each new job of the key makes the count apply these messages again.
-    for published in 1..5_000 {
+    let exact = "CANCEL public.work KEY 'k' WITH (exact = true)";
+    assert_eq!(counts(&open.sql(exact).await), [2_000]);
+    let (began, mut published) = (Instant::now(), 0);
+    while began.elapsed() < Duration::from_secs(5) {
+        node.publish(["k".to_owned()]).await;
+        published += 1;
+        assert_eq!(counts(&open.sql(exact).await), [0]);
+    }
+    let own = "PUBLISH INTO public.work VALUES ('z', '1'); CANCEL public.work KEY 'z'";
+    assert_eq!(counts(&open.sql(own).await), [1], "the limit is unused");
+    for published in published + 1..5_000 {
         node.publish(["k".to_owned()]).await;
         let reply = open.sql("CANCEL public.work KEY 'k'").await;
         if let Some(notice) = reply.results()[0]["notices"][0].as_str() {
             assert!(notice.contains("ignores the earlier"), "{notice}");
             assert_eq!(counts(&reply), [published]);
+            for exact in [
+                exact,
+                "SIGNAL public.work KEY 'k' NAME 'go' WITH (exact = true)",
+                "EXECUTE AS USER 'root' (CANCEL public.work KEY 'k' WITH (exact = true))",
+            ] {
+                node.publish(["k".to_owned()]).await;
+                let reply = open.sql(exact).await;
+                assert_eq!(counts(&reply), [0], "{exact}");
+                assert_eq!(reply.results()[0]["notices"], Value::Null, "{exact}");
+            }
             open.sql("COMMIT").await.results();
-            let again = node.root.sql("CANCEL public.work KEY 'k'").await;
+            let again = "CANCEL public.work KEY 'k' WITH (exact = $1)";
+            let again = node.root.sql_params(again, json!([true])).await;
             return assert_eq!(counts(&again), [0]);
         }
-        assert_eq!(counts(&reply), [if published == 1 { 2_001 } else { 0 }]);
+        assert_eq!(counts(&reply), [0]);
     }
     panic!("the work has no limit");
 }

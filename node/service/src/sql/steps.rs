@@ -20,7 +20,7 @@ use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
 use super::forecast::{Forecast, Question, Worker};
 use super::values::render;
-use super::{SqlService, step_rows};
+use super::{BoundStatement, SqlService, step_rows};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::View;
 
@@ -93,6 +93,7 @@ pub(super) async fn count_reached(
     let version = consensus.raft().common_apply_version();
     let question = Question {
         notify,
+        is_exact: cx.statements[at].counts_exactly(cx.params(at))?,
         view: service.planning.counted(consensus.local_view()),
         apply_version: version.unwrap_or(APPLY_VERSION),
         now: consensus.raft().now(),
@@ -111,7 +112,8 @@ pub(super) async fn count_reached(
     evaluated.result = rendered(cx, at, vec![step_rows::of_count(count.messages)], cx.room)?;
     if count.is_estimate {
         let notice = "this number ignores the earlier statements of the transaction, because it has \
-                      reached the limit on the work for counts; use shorter transactions";
+                      reached the limit on the work for counts; add WITH (exact = true), or use \
+                      shorter transactions";
         evaluated.result.notices.push(notice.to_owned());
     }
     Ok(())
@@ -169,7 +171,26 @@ impl SqlService {
             _ if of.runs_alone() || of.notifies() => Feature::Steps.version(),
             _ => 0,
         };
-        if let Some(needs @ 1..) = statements.iter().map(needs).max()
+        self.check_version(statements.iter().map(needs).max().unwrap_or(0))
+    }
+
+    /// Refuses the option `exact` while a retry would not get the stored number.
+    pub(super) fn check_exact_counts(
+        &self,
+        statements: &[Statement],
+        request: &BoundStatement,
+    ) -> Result<(), CallFailure> {
+        for (at, statement) in statements.iter().enumerate() {
+            // The statement reports an invalid value when it runs.
+            if statement.counts_exactly(request.params_of(at)) == Ok(true) {
+                return self.check_version(Feature::StoredCounts.version());
+            }
+        }
+        Ok(())
+    }
+
+    fn check_version(&self, needs: u32) -> Result<(), CallFailure> {
+        if needs > 0
             && let Some(have) = self.consensus.raft().common_apply_version()
             && have < needs
         {

@@ -193,6 +193,11 @@ fn given<T>(
     value.transpose()
 }
 
+/// Takes an option that is true, false or a parameter.
+pub(super) fn given_flag(options: &mut Options, name: &str) -> Result<Option<Given<bool>>> {
+    given(options, (name, "true or false"), Entry::boolean)
+}
+
 /// Takes an option that is a whole number or a parameter.
 pub(super) fn given_number(options: &mut Options, name: &str) -> Result<Option<Given<u64>>> {
     given(options, (name, "a whole number"), |entry| {
@@ -249,12 +254,11 @@ pub(super) fn consume_options(
 }
 
 pub(super) fn nack_options(tokens: &mut Tokens<'_>) -> Result<NackOptions> {
-    const FLAG: &str = "true or false";
     let mut options = Options::parse(tokens)?;
     let chosen = NackOptions {
         error: given_text(&mut options, "error")?,
-        count_attempt: given(&mut options, ("count_attempt", FLAG), Entry::boolean)?,
-        reject: given(&mut options, ("reject", FLAG), Entry::boolean)?,
+        count_attempt: given_flag(&mut options, "count_attempt")?,
+        reject: given_flag(&mut options, "reject")?,
     };
     options.none_left("error, count_attempt and reject")?;
     Ok(chosen)

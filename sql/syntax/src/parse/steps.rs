@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 use types::Result;
 
 use super::options::Options;
-use super::queues::{given_number, given_text, given_value};
+use super::queues::{given_flag, given_number, given_text, given_value};
 use super::tokens::Tokens;
 use super::topics::{fence, topic_and_group};
 use crate::statement::{
@@ -129,7 +129,12 @@ pub(super) fn cancel(tokens: &mut Tokens<'_>) -> Result<Statement> {
 
 /// Parses the part of SIGNAL or CANCEL after its first word.
 pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Statement> {
-    clauses(tokens, is_signal).map(Statement::Notify)
+    let mut notify = clauses(tokens, is_signal)?;
+    let mut options = Options::parse(tokens)?;
+    options.ignore_null(&["exact"]);
+    notify.exact = given_flag(&mut options, "exact")?;
+    options.none_left("exact")?;
+    Ok(Statement::Notify(notify))
 }
 
 fn clauses(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Box<Notify>> {
@@ -147,6 +152,7 @@ fn clauses(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Box<Notify>> {
         key,
         signal,
         user,
+        exact: None,
     }))
 }
 
@@ -159,7 +165,7 @@ fn signal(tokens: &mut Tokens<'_>) -> Result<Signal> {
 
 #[cfg(test)]
 mod tests {
-    use types::value::DataType::{BigInt, Json, Text};
+    use types::value::DataType::{BigInt, Boolean, Json, Text};
 
     use crate::parse;
 
@@ -204,6 +210,7 @@ mod tests {
             ),
             ("SIGNAL t KEY 'a' NAME 'b' VALUE 'c'", "SIGNAL", vec![]),
             ("SIGNAL t KEY 'a'::uuid NAME 'b'", "SIGNAL", vec![]),
+            ("CANCEL t KEY 1 WITH (exact = $1)", "CANCEL", vec![Boolean]),
             ("SHOW steps.mine", "SHOW", vec![]),
         ] {
             let statement = parse(text).expect(text).remove(0);
@@ -217,6 +224,7 @@ mod tests {
     fn null_is_the_same_as_no_value() {
         for (with_null, without) in [
             ("CANCEL t KEY 1 FOR USER NULL", "CANCEL t KEY 1"),
+            ("CANCEL t KEY 1 WITH (exact = NULL)", "CANCEL t KEY 1"),
             (
                 "WAIT t GROUP 'g' LEASE 'l' NAME 'n' WITH (signal = NULL, timeout_ms = NULL)",
                 "WAIT t GROUP 'g' LEASE 'l' NAME 'n'",

@@ -92,6 +92,8 @@ pub struct Notify {
     pub signal: Option<Signal>,
     /// FOR USER: the user who owns or wrote the messages.
     pub user: Option<Given<String>>,
+    /// The option `exact`: the number of the messages must not be an estimate.
+    pub exact: Option<Given<bool>>,
 }
 
 /// The clauses that only SIGNAL has.

@@ -15,6 +15,8 @@ use crate::state::consensus::View;
 /// A signal or a cancel, with the latest state and the time.
 pub(in crate::sql) struct Question {
     pub notify: Notify,
+    /// True if only the deadline of the request limits the work.
+    pub is_exact: bool,
     pub view: View,
     pub apply_version: u32,
     pub now: Stamps,

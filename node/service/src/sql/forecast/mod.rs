@@ -4,7 +4,8 @@
 //! Once such counts have taken a while, a [`Kept`] draft gets all commands, and further counts only
 //! add the new ones. That draft serves until the client can have seen a later state.
 //!
-//! Both repeat work that the commit does once, so their time has a limit.
+//! Both repeat work that the commit does once, so their time has a limit, unless a statement has
+//! the option `exact`.
 
 mod draft;
 mod kept;
@@ -119,10 +120,14 @@ impl Forecast {
     ) -> Result<Count> {
         let question = Arc::new(question);
         let earlier = earlier.filter(|earlier| earlier.command_count() > 0);
+        let spent = self.spent;
         let exact = match earlier {
             Some(earlier) => self.count_after(worker, &question, earlier).await?,
             None => None,
         };
+        if question.is_exact {
+            self.spent = spent;
+        }
         let alone = move || Draft::on(&question.view).reached(&question.notify);
         Ok(Count {
             is_estimate: earlier.is_some() && exact.is_none(),
@@ -145,14 +150,17 @@ impl Forecast {
         if let Some(count) = self.count_with_all(worker, question, earlier).await? {
             return Ok(Some(count));
         }
-        if self.time_left().is_zero() {
+        if self.time_left(question).is_zero() {
             return Ok(None);
         }
         self.count_for_key(worker, question, earlier).await
     }
 
-    fn time_left(&self) -> Duration {
-        Duration::from_millis(FORECAST_WORK_MAX_MS).saturating_sub(self.spent)
+    fn time_left(&self, question: &Question) -> Duration {
+        match question.is_exact {
+            true => Duration::MAX,
+            false => Duration::from_millis(FORECAST_WORK_MAX_MS).saturating_sub(self.spent),
+        }
     }
 
     /// Counts on the kept draft, or on a new one if that is worth its time.
@@ -162,7 +170,7 @@ impl Forecast {
         question: &Arc<Question>,
         earlier: &Transaction,
     ) -> Result<Option<u64>> {
-        let (view, left) = (&question.view, self.time_left());
+        let (view, left) = (&question.view, self.time_left(question));
         let is_due = self.wasted >= KEPT_AFTER.max(self.begun_in) && left > self.begun_in;
         // A new command is applied only once, so it needs no limit.
         let (mut kept, limit) = match self.kept.take() {
@@ -202,7 +210,7 @@ impl Forecast {
             (leased, time) = (worker.consensus.stored(found)?, time + finding);
         }
         let (commands, selecting) = timed(|| earlier.commands_for(&question.notify, leased));
-        let (limit, question) = (self.time_left(), Arc::clone(question));
+        let (limit, question) = (self.time_left(question), Arc::clone(question));
         let count = move || {
             let mut draft = Draft::on(&question.view);
             let apply = |_, command| draft.apply(&question, command).map(|()| true);

@@ -35,7 +35,7 @@ use crate::schema::{PayloadMode, RowOp};
 /// version. Nodes of different builds therefore compute the same state during a rolling upgrade. A
 /// node that does not support an entry's version stops. CONTRIBUTING.md says how to change effects.
 /// [`Feature`] lists what each version adds.
-pub const APPLY_VERSION: u32 = 14;
+pub const APPLY_VERSION: u32 = 15;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]

@@ -243,4 +243,6 @@ features! {
     PublicDefaults = 15,
     /// The record of the last writer of a SHARED row whose scheduled message waits.
     ScheduledWriters = 15,
+    /// DISABLE TRIGGER ALL suspends the foreign keys of a table.
+    SuspendedKeys = 15,
 }

@@ -135,8 +135,7 @@ pub struct DiagnosisReport {
     /// The last complete backup; null if there was none.
     #[schema(required)]
     pub last_backup: Option<LastBackup>,
-    /// The SHARED tables that every user of an identity provider can read, ordered by name. Left
-    /// out if this node has no provider.
+    /// The SHARED tables that every user can read, ordered by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider_tables: Option<Vec<ReadableTable>>,
 }

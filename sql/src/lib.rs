@@ -33,7 +33,7 @@ pub use sql_catalog::{
     allow_list, answer, audit, catalog, cron, permissions, purges, sequences, shares, temporary,
     uploads, work,
 };
-pub use sql_functions::postgres::forget_regexes;
+pub use sql_functions::postgres::{forget_regexes, quote_ident};
 pub use sql_functions::time_zone::TimeZone;
 pub use sql_functions::values::datetime::zone_data::ZoneData;
 pub use sql_functions::values::numbers::number;

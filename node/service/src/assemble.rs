@@ -124,8 +124,7 @@ pub fn assemble(
         readiness.clone(),
         &sql.threads(),
     );
-    let has_providers = !settings.providers.is_empty();
-    let cluster = ClusterService::new(consensus.clone(), catalog.clone(), planner, has_providers);
+    let cluster = ClusterService::new(consensus.clone(), catalog.clone(), planner);
     let auth = AuthService::new(
         consensus.clone(),
         accounts.clone(),

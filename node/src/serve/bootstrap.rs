@@ -112,6 +112,7 @@ async fn propose(
         created_at: now,
         session: None,
         has_private_default: false,
+        has_public_default: false,
         functions: Vec::new(),
         comment: None,
     };

@@ -250,10 +250,9 @@ pub struct Diagnosis {
     /// The last complete backup; null if there was none.
     #[schema(required)]
     pub last_backup: Option<LastBackup>,
-    /// The SHARED tables that every user of an identity provider can read, ordered by name. Left
-    /// out if this node has no provider.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub provider_tables: Option<Vec<ReadableTable>>,
+    /// The SHARED tables that every user can read, ordered by name.
+    #[serde(default)]
+    pub provider_tables: Vec<ReadableTable>,
     /// The indexes of texts or vectors that queries do not use until `REINDEX INDEX` fills them,
     /// with their names as SQL. Left out if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -267,13 +266,10 @@ pub struct ReadableTable {
     pub name: String,
     /// True if users see only the rows that a policy shows them.
     pub row_security: bool,
-}
-
-impl ReadableTable {
-    /// Describes the table with this name.
-    pub fn new(name: String, row_security: bool) -> ReadableTable {
-        ReadableTable { name, row_security }
-    }
+    /// The statement that opens the table in the same way after a CREATE TABLE without an access
+    /// level. Left out if a grant opens the table already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant: Option<String>,
 }
 
 /// A problem and its solution.

@@ -38,8 +38,14 @@ pub(super) fn namespace(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<
         name,
         session,
         functions,
+        has_private_default,
+        has_public_default,
         ..
     } = record(key, stored)?;
+    ensure!(
+        !(has_private_default && has_public_default),
+        "the new tables of {name} are both private and public"
+    );
     ensure!(
         key == keys::namespace(&name),
         "it has the record of {name:?}"

@@ -71,9 +71,9 @@ pub fn temporary_namespace(id: NamespaceId) -> Vec<u8> {
     counter(&format!("temporary namespace {id}"))
 }
 
-/// The key that exists while ALTER DEFAULT PRIVILEGES makes the new tables of all namespaces
-/// private. It is stored as a counter, like that of a [dropped topic](dropped_topic).
-pub fn private_default() -> Vec<u8> {
+/// The key of what ALTER DEFAULT PRIVILEGES has set for all namespaces: 1 for private tables, and 2
+/// for public ones. It is stored as a counter, like that of a [dropped topic](dropped_topic).
+pub fn default_access() -> Vec<u8> {
     counter("private default")
 }
 

@@ -49,6 +49,9 @@ pub struct Namespace {
     /// True if ALTER DEFAULT PRIVILEGES makes its new SHARED tables private.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_private_default: bool,
+    /// True if that statement makes them public. At most one of the two fields is true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_public_default: bool,
     /// The functions for triggers, in the order of their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub functions: Vec<TriggerFunction>,

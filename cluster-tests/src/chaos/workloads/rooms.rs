@@ -82,6 +82,7 @@ impl Rooms {
              CREATE POLICY reads ON {MESSAGES} FOR SELECT USING ({is_member});
              CREATE POLICY posts ON {MESSAGES} FOR INSERT
                  WITH CHECK (author = current_user AND {is_member});
+             GRANT SELECT ON {MEMBERS}, {MESSAGES} TO PUBLIC;
              GRANT INSERT ON {MESSAGES} TO PUBLIC"
         ))
         .await;

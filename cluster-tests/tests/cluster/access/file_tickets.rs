@@ -29,6 +29,7 @@ async fn status(url: &str) -> u16 {
 async fn posts(root: &User) -> [Value; 2] {
     root.ok(
         "CREATE SHARED TABLE public.posts (id INT PRIMARY KEY, reader TEXT, attachment FILE);
+         GRANT SELECT ON public.posts TO PUBLIC;
          CREATE POLICY readers ON public.posts
            USING (reader = current_user OR auth.jwt() ->> 'team' = 'red');
          ALTER TABLE public.posts ENABLE ROW LEVEL SECURITY",

@@ -16,6 +16,7 @@ const DESK: &str = "
     CREATE INDEX ON desk.members (room);
     CREATE TABLE desk.messages (room INT, id INT, author TEXT, body TEXT, PRIMARY KEY (room, id));
     CREATE INDEX ON desk.messages (body);
+    GRANT SELECT ON desk.members TO PUBLIC;
     GRANT ALL ON desk.messages TO PUBLIC;
     ALTER TABLE desk.members ENABLE ROW LEVEL SECURITY;
     ALTER TABLE desk.messages ENABLE ROW LEVEL SECURITY;

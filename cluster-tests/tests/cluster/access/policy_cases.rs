@@ -182,7 +182,7 @@ impl Server {
             server.users.insert(name.clone(), client);
         }
         server.prepare(&lists.script("schema")).await;
-        // In Duet, everybody may read new tables, and views need no grants.
+        // In Duet, views need no grants.
         let grant = "GRANT ALL ON ALL TABLES IN SCHEMA public TO PUBLIC";
         server.prepare(grant).await;
         server

@@ -24,7 +24,7 @@ async fn with_ann(nodes: usize) -> (Cluster, User, User, Arc<Issuer>) {
 async fn claims_reach_policies_on_every_node() {
     let (cluster, root, ann, _issuer) = with_ann(3).await;
     root.ok("CREATE TABLE public.notes (id INT PRIMARY KEY, team TEXT);
-         GRANT INSERT ON public.notes TO PUBLIC;
+         GRANT SELECT, INSERT ON public.notes TO PUBLIC;
          INSERT INTO public.notes VALUES (1, 'blue'), (2, 'red');
          ALTER TABLE public.notes ENABLE ROW LEVEL SECURITY;
          CREATE POLICY teams ON public.notes USING (team = auth.jwt() ->> 'team')")

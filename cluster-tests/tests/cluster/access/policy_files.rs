@@ -18,6 +18,9 @@ async fn start(kind: &str) -> (Cluster, [User; 3]) {
          CREATE POLICY readers ON public.posts USING (reader = current_user) WITH CHECK (true)"
     ))
     .await;
+    if kind == "SHARED" {
+        root.ok("GRANT SELECT ON public.posts TO PUBLIC").await;
+    }
     let ann = root.create("ann", "user").await;
     let bob = root.create("bob", "user").await;
     (cluster, [root, ann, bob])
@@ -43,7 +46,8 @@ async fn a_file_follows_the_rows_that_contain_it() {
     let (_cluster, [root, ann, bob]) = start("SHARED").await;
     root.ok(&format!(
         "{ENABLE}; CREATE TABLE public.board (attachment FILE);
-         GRANT INSERT, UPDATE ON public.posts TO PUBLIC; GRANT INSERT ON public.board TO PUBLIC"
+         GRANT INSERT, UPDATE ON public.posts TO PUBLIC;
+         GRANT SELECT, INSERT ON public.board TO PUBLIC"
     ))
     .await;
     let cell = post(&ann).await;

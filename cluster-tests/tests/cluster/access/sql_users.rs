@@ -229,7 +229,7 @@ async fn roles_limit_what_may_be_done() {
 async fn grants_allow_more_than_the_role_until_they_are_revoked() {
     let own = Own::small().await;
     own.given(&[
-        "CREATE TABLE {ns}.open (id INT PRIMARY KEY, v TEXT)",
+        "CREATE TABLE {ns}.open (id INT PRIMARY KEY, v TEXT) WITH (ACCESS_LEVEL = 'PUBLIC')",
         "CREATE TABLE {ns}.secret (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
         "CREATE TOPIC {ns}.out",
         "CREATE TOPIC {ns}.other",

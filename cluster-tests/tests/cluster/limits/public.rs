@@ -263,6 +263,7 @@ async fn temporary_objects_stop_no_migration_and_evade_no_limit() {
     let cluster = Cluster::start(1).await;
     let root = cluster.root().await;
     root.ok("CREATE TABLE public.m (id INT PRIMARY KEY, a INT, b INT);
+         GRANT SELECT ON public.m TO PUBLIC;
          ALTER SYSTEM SET user_max_bytes = 100000")
         .await;
     root.create("ann", "user").await;

@@ -38,8 +38,6 @@ pub struct ClusterService {
     consensus: Consensus,
     catalog: Catalog,
     planner: Arc<Planner>,
-    /// True if this node accepts the tokens of an identity provider.
-    has_providers: bool,
 }
 
 /// Returns the members, the leader and the term.
@@ -166,16 +164,13 @@ impl Handler for Doctor {
             bytes: record.bytes,
         });
         let unfilled = service.planner.unfilled_indexes(&view.state);
-        let mut body = Diagnosis {
+        let readable = readable::tables(&*view.state, &service.catalog);
+        let body = Diagnosis {
             findings,
             last_backup,
-            provider_tables: None,
+            provider_tables: service.consensus.stored(readable)?,
             unfilled_indexes: service.consensus.planned(unfilled)?,
         };
-        if service.has_providers {
-            let tables = readable::tables(&*view.state, &service.catalog);
-            body.provider_tables = Some(service.consensus.stored(tables)?);
-        }
         Ok(Reply::json(&body, view.index)?)
     }
 }
@@ -400,17 +395,11 @@ impl Request for MemberInPath {
 
 impl ClusterService {
     /// Creates a service that uses this node's raft.
-    pub fn new(
-        consensus: Consensus,
-        catalog: Catalog,
-        planner: Arc<Planner>,
-        has_providers: bool,
-    ) -> ClusterService {
+    pub fn new(consensus: Consensus, catalog: Catalog, planner: Arc<Planner>) -> ClusterService {
         ClusterService {
             consensus,
             catalog,
             planner,
-            has_providers,
         }
     }
 

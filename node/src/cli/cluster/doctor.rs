@@ -109,9 +109,7 @@ async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
         Some(last) => format!("the last backup was complete at {}", last.finished_at),
         None => "no backup was made (docs/operations.md, \"Backup\")".to_owned(),
     }];
-    if let Some(tables) = report.provider_tables {
-        notes.extend(readable(&tables));
-    }
+    notes.extend(readable(&report.provider_tables));
     notes.extend(report.unfilled_indexes.iter().map(|name| {
         format!(
             "index {name} is empty, so searches scan its table; if the disks have room, fill it \
@@ -121,12 +119,8 @@ async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
     notes
 }
 
-/// Returns the notes about the SHARED tables that the users of identity providers can read.
+/// Returns the notes about the SHARED tables that every user can read.
 fn readable(tables: &[ReadableTable]) -> Vec<String> {
-    const WHO: &str = "the users of identity providers can read";
-    if tables.is_empty() {
-        return vec![format!("{WHO} no SHARED table without a grant by name")];
-    }
     let kinds = [
         (false, "all rows of"),
         (true, "the rows that policies show them in"),
@@ -134,9 +128,18 @@ fn readable(tables: &[ReadableTable]) -> Vec<String> {
     let notes = kinds.into_iter().filter_map(|(row_security, what)| {
         let of_kind = tables.iter().filter(|it| it.row_security == row_security);
         let names: Vec<&str> = of_kind.map(|table| table.name.as_str()).collect();
-        (!names.is_empty()).then(|| format!("{WHO} {what} {}", names.join(", ")))
+        (!names.is_empty()).then(|| format!("every user can read {what} {}", names.join(", ")))
     });
-    notes.collect()
+    let mut notes: Vec<String> = notes.collect();
+    let grants = tables.iter().filter_map(|table| table.grant.as_deref());
+    let grants: String = grants.map(|grant| format!("\n  {grant}")).collect();
+    if !grants.is_empty() {
+        notes.push(format!(
+            "new tables are private, so put this into a new migration; a replay of the old ones \
+             then gives the same rights:{grants}"
+        ));
+    }
+    notes
 }
 
 /// Asks each running node whether it is ready, over HTTP like a client. If this machine cannot

@@ -132,6 +132,7 @@ impl Database {
                 created_at: NOW,
                 session: None,
                 has_private_default: false,
+                has_public_default: false,
                 functions: Vec::new(),
                 comment: None,
             };

@@ -24,6 +24,7 @@ fn database() -> Database {
         created_at: NOW,
         session: None,
         has_private_default: false,
+        has_public_default: false,
         functions: Vec::new(),
         comment: None,
     };

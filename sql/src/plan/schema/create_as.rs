@@ -13,6 +13,7 @@ use storage::{Batch, Snapshot};
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::{Error, ErrorCode, SqlState};
 
+use super::query_sources::Sources;
 use super::{tables, temporary};
 use crate::plan::context::Context;
 use crate::plan::draft::{Plan, check_size};
@@ -60,7 +61,8 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
         columns: definitions(columns, &declared, &create.columns)?,
         ..create.table.clone()
     };
-    let created = tables::create_in(context, &table, namespace)?;
+    let copied = Sources::of(context, query, None)?.level_of_copy(context)?;
+    let created = tables::create_in(context, &table, namespace, copied)?;
     let row_count = rows.len() as u64;
     let answer = Answer::changed(
         format!("Table {target} created with {row_count} row(s)"),

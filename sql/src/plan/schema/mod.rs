@@ -18,6 +18,7 @@ mod likes;
 pub(super) mod namespaces;
 pub(super) mod owner;
 pub(super) mod policies;
+mod query_sources;
 pub(super) mod reindex;
 mod relayed;
 mod retype;

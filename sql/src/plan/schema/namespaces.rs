@@ -98,6 +98,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         created_at: context.session.now,
         session: None,
         has_private_default: false,
+        has_public_default: false,
         functions: Vec::new(),
         comment: None,
     };

@@ -26,14 +26,16 @@ use crate::plan::user_types::type_users;
 pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTable) -> Result<Plan> {
     let (name, is_temporary) = (&create.name, create.temporary);
     let namespace = temporary::namespace_for(context, name, is_temporary, "CREATE TABLE")?;
-    create_in(context, create, namespace)
+    create_in(context, create, namespace, AccessLevel::Public)
 }
 
-/// Plans CREATE TABLE. The caller may create tables in the namespace.
+/// Plans CREATE TABLE. The caller may create tables in the namespace. `most_open` limits the
+/// default access level of a table that gets the rows of others.
 pub(super) fn create_in(
     context: &Context<'_>,
     create: &CreateTable,
     namespace: Found<Namespace>,
+    most_open: AccessLevel,
 ) -> Result<Plan> {
     check_new_dotted("table name", &create.name.name)?;
     let qualified = format!("{}.{}", namespace.record.name, create.name.name);
@@ -49,12 +51,13 @@ pub(super) fn create_in(
     if let Some(plan) = wait_for_parents(context, name, create.foreign_keys.iter())? {
         return Ok(plan);
     }
+    let access = default_privileges::access_level(context, create, &namespace.record, most_open)?;
     let like_clauses = &create.likes;
     let (mut draft, mut create) = (Draft::default(), create.clone());
     let copied = likes::expand(context, &mut create)?;
     let id = temporary::table_id(context, &mut draft, namespace.record.id)?;
     column_sequences::set_defaults(context, &mut draft, &mut create, id, &namespace.record)?;
-    let mut table = definition(context, &create, id, &namespace)?;
+    let mut table = definition(context, &create, id, &namespace, access)?;
     let mut edits = Edits::default();
     for constraint in &create.foreign_keys {
         add_foreign_key(context, &mut edits, &mut table, constraint)?;
@@ -83,6 +86,7 @@ fn definition(
     create: &CreateTable,
     id: u32,
     namespace: &Found<Namespace>,
+    access: AccessLevel,
 ) -> Result<Table> {
     if create.columns.len() > COLUMNS_MAX {
         return Err(invalid(format!("a table can have at most {COLUMNS_MAX} columns")).into());
@@ -99,7 +103,7 @@ fn definition(
     }
     let mut table = Table {
         kind: create.kind,
-        access: default_privileges::access_level(context, create, &namespace.record)?,
+        access,
         ttl_seconds: create.ttl_seconds,
         relayed: create.relayed,
         primary_key,

@@ -256,6 +256,7 @@ impl Planner {
                 user: user.to_owned(),
             }),
             has_private_default: false,
+            has_public_default: false,
             functions: Vec::new(),
             comment: None,
         };

@@ -59,7 +59,7 @@ pub struct CreateTable {
     pub on_commit: Option<OnCommit>,
     /// The kind of table: USER, SHARED or STREAM.
     pub kind: TableKind,
-    /// ACCESS_LEVEL. The default is PUBLIC.
+    /// ACCESS_LEVEL. Without it, the planner chooses the level.
     pub access: Option<AccessLevel>,
     /// TTL_SECONDS. Every STREAM table has it.
     pub ttl_seconds: Option<u64>,

@@ -137,6 +137,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
         (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
         (SCHEDULE.changed(b"pk"), "000118000000020000000403706b"),
+        (SCHEDULE.writer(b"pk"), "000118000000020000000405706b"),
         (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
         (catalog::file_use(types::file::FileId { period: 2, number: [3; 16] }, b"pk"), "0001390000000203030303030303030303030303030303706b"),
         (storage::keys::children::link((1, "g", 2), 3), "00013a0100000001670001000000020000000000000003"),

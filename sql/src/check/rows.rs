@@ -237,6 +237,13 @@ pub(super) fn schedule(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<(
             state.has(&due)?,
             "a scheduled message of {name} would never be sent"
         );
+    } else if key.starts_with(&keys.writer(&[])) {
+        // The record can outlive its message.
+        let writer = std::str::from_utf8(versioned(stored)?.1).unwrap_or_default();
+        ensure!(
+            !writer.is_empty() && !record.kind.has_owner(),
+            "a scheduled message of {name} has an invalid writer"
+        );
     } else {
         let (time, row) = keys
             .split_due(key)

@@ -6,6 +6,7 @@
 //! | 1, that time (i64), row | the byte 1 if an UPDATE shares the message, `traceparent` if any |
 //! | 2, row | empty; the running backfill does not have to send the row |
 //! | 3, row | empty; the row has changed since DROP SOURCE, in a transaction that has not ended |
+//! | 5, row | the name of the user who last changed a SHARED row whose message waits |
 //!
 //! `row` is the part of a row's key after the table: its owner and its primary key. The table id is
 //! the table's own, and not its storage id.
@@ -20,6 +21,7 @@ const DUE: u8 = 1;
 const SENT: u8 = 2;
 const CHANGED: u8 = 3;
 const DROPPED: u8 = 4;
+const WRITER: u8 = 5;
 /// Inverts the sign of a time, so that negative times sort first.
 const SIGN: u64 = 1 << 63;
 
@@ -62,6 +64,15 @@ impl ScheduleKeys {
 
     /// Splits a [`ScheduleKeys::pending`] key or prefix. Returns `None` for all other keys.
     pub fn split_pending(key: &[u8]) -> Option<(ScheduleKeys, &[u8])> {
+        ScheduleKeys::split(key, PENDING)
+    }
+
+    /// Splits a [`ScheduleKeys::writer`] key. Returns `None` for all other keys.
+    pub fn split_writer(key: &[u8]) -> Option<(ScheduleKeys, &[u8])> {
+        ScheduleKeys::split(key, WRITER)
+    }
+
+    fn split(key: &[u8], part: u8) -> Option<(ScheduleKeys, &[u8])> {
         let rest = key.strip_prefix(Kind::Schedule.prefix().as_slice())?;
         let (table, rest) = rest.split_first_chunk()?;
         let (topic, rest) = rest.split_first_chunk()?;
@@ -69,10 +80,7 @@ impl ScheduleKeys {
             TableId::from_be_bytes(*table),
             TopicId::from_be_bytes(*topic),
         );
-        Some((
-            ScheduleKeys { table, topic },
-            rest.strip_prefix(&[PENDING])?,
-        ))
+        Some((ScheduleKeys { table, topic }, rest.strip_prefix(&[part])?))
     }
 
     /// Returns the [`ScheduleKeys::due`] key of a stored [`ScheduleKeys::pending`] pair.
@@ -100,6 +108,11 @@ impl ScheduleKeys {
             .and_then(<[u8]>::split_first_chunk::<8>)
             .ok_or(MalformedKey)?;
         Ok(((u64::from_be_bytes(*time) ^ SIGN).cast_signed(), row))
+    }
+
+    /// The key of a row's last writer. With an empty `row`, the prefix of all of them.
+    pub fn writer(self, row: &[u8]) -> Vec<u8> {
+        [&self.prefix(WRITER), row].concat()
     }
 
     /// The key that marks a row as sent. With an empty `row`, the prefix of all of them.

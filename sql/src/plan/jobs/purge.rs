@@ -328,6 +328,13 @@ fn delete_own(
             let (_, holder) = catalog::split_file_use(&key).map_err(|error| damaged(&error))?;
             rows::split_row(holder).is_ok_and(|(_, of, _)| of.as_deref() == Some(user))
         }
+        // The row stays, so its message is sent without a writer.
+        Erasure::Schedule if ScheduleKeys::split_writer(&key).is_some() => {
+            let (version, writer) = versioned(&key, stored)?;
+            let is_own = writer == user.as_bytes();
+            draft.expect(unchanged(&key, version).filter(|_| is_own));
+            is_own
+        }
         Erasure::Schedule => {
             let mut fields = Fields::of(&key);
             let (table, topic) = (fields.u32()?, fields.u32()?);

@@ -221,16 +221,17 @@ fn cancel_without_row(
     found: &Found<Table>,
     (key, stored): Pair,
 ) -> storage::Result<()> {
-    let Some((_, row)) = ScheduleKeys::split_pending(&key) else {
+    let of_writer = || ScheduleKeys::split_writer(&key);
+    let Some((_, row)) = ScheduleKeys::split_pending(&key).or_else(of_writer) else {
         return Ok(());
     };
     let row = [&rows::table_prefix(found.record.storage_id()), row].concat();
-    if read.get(&row)?.is_none()
-        && let Some(due) = ScheduleKeys::due_of(&key, &stored)
-    {
+    if read.get(&row)?.is_none() {
         // A new row with this key replaces the record.
         draft.expect(unchanged(&key, versioned(&key, &stored)?.0));
-        draft.delete(due);
+        if let Some(due) = ScheduleKeys::due_of(&key, &stored) {
+            draft.delete(due);
+        }
         draft.delete(key);
     }
     Ok(())

@@ -175,6 +175,16 @@ impl RowWriter<'_> {
         let mut moved = Moved::new();
         for (before, after) in changes.iter().copied() {
             let has_moved = before.map(row_of) != after.map(row_of);
+            if let Some(before) = before {
+                match has_moved {
+                    true => self.forget_writer(keys, row_of(before))?,
+                    false if self.copies_rows => {}
+                    false => {
+                        let waits = waiting(self, before)?.is_some();
+                        self.store_writer(keys, row_of(before), waits)?;
+                    }
+                }
+            }
             for key in before.into_iter().chain(after).filter(|_| has_moved) {
                 if waiting(self, key)?.is_some() {
                     self.reschedule(topic, key, None)?;

@@ -117,8 +117,8 @@ impl Planner {
         for due in &all {
             writer.owner = due.owner.as_deref();
             let message = take(&mut writer, search, due, &mut found.errors)?;
-            // The key of the row is in three expectations and in two deletions.
-            bytes += 5 * due.key.len() + message.as_ref().map_or(0, Message::encoded_len);
+            // The key of the row is in four expectations and in three deletions.
+            bytes += 7 * due.key.len() + message.as_ref().map_or(0, Message::encoded_len);
             messages.extend(message);
             found.reached = [&due.key[..], &[0]].concat();
             if bytes >= SENT_ROWS_MAX_BYTES {
@@ -146,7 +146,9 @@ fn take(
     let (keys, row) = (keys_of(table, search.topic), row_of(&due.row_key));
     writer.draft.expect(unchanged(&due.key, due.version));
     writer.draft.delete(due.key.clone());
-    let pending = Pending::load(read, keys, row)?.filter(|pending| pending.due_at == due.at);
+    let stored = Pending::load(read, keys, row)?;
+    let pending = stored.filter(|pending| pending.due_at == due.at);
+    let last_writer = writer.take_writer(keys, row, stored.is_none() || pending.is_some())?;
     if let Some(pending) = pending {
         let key = keys.pending(row);
         writer.draft.expect(unchanged(&key, pending.version));
@@ -169,6 +171,7 @@ fn take(
     let event = writer.event_of(&[at], table.routes[at].op, (&row.values, None), &row.key);
     let mut event = noted(event, errors).map_or_else(|| writer.event_without_key(at, &row), Ok)?;
     event.traceparent.clone_from(&due.traceparent);
+    event.writer = last_writer;
     // The defaults of new columns can make a row too large. It is then sent without them.
     let body = noted(writer.image(&row), errors);
     let body = body.unwrap_or_else(|| Bytes::copy_from_slice(&row.row));

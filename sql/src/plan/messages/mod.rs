@@ -14,6 +14,7 @@ pub(super) mod publish;
 pub(super) mod queues;
 pub(super) mod redrive;
 pub(super) mod routes;
+mod scheduled_writers;
 pub(super) mod schedules;
 pub(super) mod shown_jobs;
 pub(super) mod steps;

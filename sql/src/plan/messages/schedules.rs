@@ -103,6 +103,7 @@ pub(super) fn cancel_unless_scheduled(draft: &mut Draft, keys: ScheduleKeys, rou
     if of_topic.all(|route| route.deliver_at.is_none()) {
         draft.delete_prefix(&keys.pending(&[]));
         draft.delete_prefix(&keys.due_prefix());
+        draft.delete_prefix(&keys.writer(&[]));
     }
 }
 
@@ -167,17 +168,22 @@ impl RowWriter<'_> {
                 // A row without messages must still remove the record of an earlier row.
                 let next = next.filter(|_| !self.without_messages);
                 let next = next.map(|at| self.planned(at, values)).transpose()?;
-                match (next.flatten(), moved.remove(&(*topic, key.to_vec()))) {
+                let (next, kept) = (next.flatten(), moved.remove(&(*topic, key.to_vec())));
+                match (next, kept) {
                     (Some((due_at, RowOp::Update)), Some((_, op))) => {
                         self.reschedule(*topic, key, Some((due_at, op)))?;
                         self.share(keys_of(&table, *topic).due(due_at, row_of(key)))?;
                     }
-                    (next, kept) => self.reschedule(*topic, key, next.or(kept))?,
+                    _ => self.reschedule(*topic, key, next.or(kept))?,
+                }
+                if next.or(kept).is_some() {
+                    self.store_writer(keys_of(&table, *topic), row_of(key), true)?;
                 }
             }
         }
         for ((topic, key), kept) in moved {
             self.reschedule(topic, &key, Some(kept))?;
+            self.store_writer(keys_of(&table, topic), row_of(&key), true)?;
         }
         Ok(())
     }
@@ -229,6 +235,10 @@ impl RowWriter<'_> {
             let (next, is_shared) = self.after_update(*topic, waiting, &before.values, values)?;
             let is_insert = next.is_some_and(|(_, op)| op == RowOp::Insert);
             let is_same = next == pending && new.is_none();
+            // In a table with a TTL, an UPDATE that changes nothing is written too.
+            if (is_same || next.is_some()) && !Value::are_identical(&before.values, values) {
+                self.store_writer(keys, row, next.is_some())?;
+            }
             if !is_same {
                 if let Some(stored) = stored.filter(|_| is_insert) {
                     // The message of the INSERT must not be appended a second time.
@@ -340,8 +350,12 @@ impl RowWriter<'_> {
                 let traceparent = self.context.session.traceparent.as_bytes().to_vec();
                 self.push(keys.due(due_at, row), Some(traceparent), None)?;
             }
-            None if before.is_some() => self.push(keys.pending(row), None, None)?,
-            None => {}
+            None => {
+                if before.is_some() {
+                    self.push(keys.pending(row), None, None)?;
+                }
+                self.forget_writer(keys, row)?;
+            }
         }
         Ok(())
     }

@@ -95,3 +95,20 @@ async fn messages_outlive_the_drop_of_their_source_only_within_its_transaction()
     let messages = all_of(&root, "app.work", 2).await;
     assert_eq!(column(&messages, "id"), json!([2, 4]));
 }
+
+#[tokio::test]
+async fn a_scheduled_message_of_a_shared_row_has_its_last_writer() {
+    let source = "ALTER TOPIC app.work ADD SOURCE app.t ON INSERT DELIVER AT (due);
+        GRANT ALL ON app.t TO PUBLIC;
+        BEGIN;
+        EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (1, now() + interval '1 ms', 0),
+            (2, now() + interval '2 ms', 0), (3, now() + interval '1 day', 0));
+        EXECUTE AS USER 'bob' (UPDATE app.t SET n = 1 WHERE id = 2);
+        COMMIT";
+    let (cluster, root) = chat(1, &format!("{TABLE}; {source}")).await;
+    let mut messages = all_of(&root, "app.work", 2).await;
+    messages.sort_by_key(|message| message["key"].to_string());
+    let writers = [&messages[0]["writer"], &messages[1]["writer"]];
+    assert_eq!(writers, ["ann", "bob"]);
+    cluster_tests::sound::assert_sound(&cluster).await;
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use storage::check::under;
 use storage::keys::history::HistoryKeys;
+use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, topics as topic_keys};
 use storage::{Batch, KeyRange, Pair, Read, Snapshot};
 use types::command::AuditSection;
@@ -31,7 +32,9 @@ fn unnoticed(damage: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) -> Vec<Kind> {
     let sound = rich_state();
     let mut missed = Vec::new();
     for kind in Kind::ALL {
-        let all = records(&*sound, kind);
+        let mut all = records(&*sound, kind);
+        // A scheduled message can have any writer, or none.
+        all.retain(|(key, _)| ScheduleKeys::split_writer(key).is_none());
         assert!(!all.is_empty(), "the rich state needs a record of {kind:?}");
         // There are many lines in the audit log, and they are all alike.
         let count = if kind == Kind::Audit { 1 } else { all.len() };
@@ -223,6 +226,20 @@ fn an_audit_line_is_reported_if_the_retention_of_its_own_section_has_passed_it()
     });
     assert_eq!(found.len(), 1, "{found:#?}");
     assert!(found[0].starts_with("BulkAudit 01"), "{found:#?}");
+}
+
+#[test]
+fn an_empty_writer_of_a_scheduled_message_is_reported() {
+    let sound = rich_state();
+    let found = after(&sound, |batch| {
+        for (key, value) in records(&*sound, Kind::Schedule) {
+            if ScheduleKeys::split_writer(&key).is_some() {
+                batch.put(key, value[..Version::LEN].to_vec());
+            }
+        }
+    });
+    assert_eq!(found.len(), 2, "{found:#?}");
+    assert!(found[0].ends_with("has an invalid writer"), "{found:#?}");
 }
 
 #[test]

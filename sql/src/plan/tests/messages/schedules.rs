@@ -311,3 +311,76 @@ fn a_message_that_is_sent_during_the_change_of_its_source_is_not_sent_again() {
     database.apply(&expectations, &commands).unwrap();
     assert_eq!(send(&database, 20), ["insert 2"]);
 }
+
+/// Sends all messages that are due at a time. Returns the key and the writer of each.
+fn send_writers(database: &Database, seconds: i64) -> Vec<String> {
+    while let Some(plan) = plan_due(database, seconds, false).plan {
+        database.apply(&plan.expectations, &plan.commands).unwrap();
+    }
+    let published = database.others().into_iter().flat_map(|kind| match kind {
+        CommandKind::Publish(publish) => publish.messages,
+        _ => Vec::new(),
+    });
+    let shown = |Published { event, .. }| format!("{} {}", event.message_key, event.writer);
+    published.map(shown).collect()
+}
+
+/// Returns a database in which ann has written two rows that refer to rows of `p`.
+fn with_writers(sources: &str) -> Database {
+    database(&format!(
+        "CREATE TABLE p (n BIGINT PRIMARY KEY); INSERT INTO p VALUES (1), (2), (7);
+        ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES p ON UPDATE CASCADE ON DELETE SET NULL;
+        GRANT ALL ON t TO PUBLIC; GRANT ALL ON p TO PUBLIC;
+        {sources}; EXECUTE AS USER 'ann' ({TWO_ROWS})"
+    ))
+}
+
+fn as_bob(statement: &str) -> String {
+    format!("EXECUTE AS USER 'bob' ({statement})")
+}
+
+#[test]
+fn the_writer_of_a_scheduled_message_is_the_user_who_last_changed_its_row() {
+    let update = |set: &str| as_bob(&format!("UPDATE t SET {set} WHERE id = 1"));
+    let without_source = |change: String| format!("BEGIN; {DROP}; {change}; {ADD}; COMMIT");
+    let upsert = "INSERT INTO t (id) VALUES (1) ON CONFLICT (id) DO UPDATE SET n = 7";
+    for (change, first) in [
+        (update("n = n"), "1 ann"),
+        (update("n = 7"), "1 bob"),
+        (update("due = due + interval '1 s'"), "1 bob"),
+        (update("id = 3"), "3 bob"),
+        (as_bob(upsert), "1 bob"),
+        (as_bob("UPDATE p SET n = 9 WHERE n = 1"), "1 bob"),
+        (as_bob("DELETE FROM p WHERE n = 1"), "1 bob"),
+        ("UPDATE t SET n = 7 WHERE id = 1".into(), "1 root"),
+        ("ALTER TABLE t ADD note TEXT DEFAULT 'a'".into(), "1 ann"),
+        (without_source(update("n = 7")), "1 bob"),
+        (without_source(update("id = 3")), "3 bob"),
+        (format!("{}; DROP USER bob PURGE", update("n = 7")), "1 "),
+    ] {
+        let database = with_writers(ADD);
+        database.ok("root", &change);
+        assert_eq!(send_writers(&database, 30), [first, "2 ann"], "{change}");
+        assert!(has_no_records(&database), "{change}");
+    }
+}
+
+#[test]
+fn an_update_beside_the_due_time_never_gets_the_writer_of_another_change() {
+    let database = with_writers(&format!("{ADD}; {ADD_UPDATE}"));
+    let update = as_bob("UPDATE t SET n = 7 WHERE id = 1");
+    let plan = database.plan("root", &update).unwrap();
+    assert_eq!(send_writers(&database, 10), ["1 ann"]);
+    database.apply(&plan.expectations, &plan.commands).unwrap();
+    assert_eq!(send_writers(&database, 10), ["1 bob"]);
+
+    // Bob's message is late, and has the row of the UPDATE after his.
+    let update = as_bob("UPDATE t SET n = 7 WHERE id = 2");
+    let plan = database.plan("root", &update).unwrap();
+    assert_eq!(send_writers(&database, 20), ["2 ann"]);
+    database.apply(&plan.expectations, &plan.commands).unwrap();
+    let later = "EXECUTE AS USER 'cy' (UPDATE t SET due = NULL WHERE id = 2)";
+    database.ok("root", later);
+    assert_eq!(send_writers(&database, 20), ["2 cy"]);
+    assert!(has_no_records(&database));
+}

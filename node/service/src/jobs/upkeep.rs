@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use sql::{Plan, Planner};
 use storage::Snapshot;
 use types::Feature;
+use types::command::APPLY_VERSION;
 use types::ids::{Term, WallTimeUs};
 
 use super::{JobService, PROPOSE_TIMEOUT};
@@ -30,6 +31,7 @@ impl JobService {
             let now = task.pause_or(wake, pause, |now| now.ready_to_plan).await;
             let began = Instant::now();
             let results = [
+                self.raise_version().await,
                 self.rewind_schedules(now.term, &mut rewound_in).await,
                 self.switch_zones().await,
                 self.repair().await,
@@ -43,6 +45,11 @@ impl JobService {
                 false => interval,
             };
         }
+    }
+
+    async fn raise_version(&self) -> Result<bool, CallFailure> {
+        let is_upgraded = self.consensus.raft().common_apply_version() >= Some(APPLY_VERSION);
+        Ok(is_upgraded && self.propose_plan(Planner::raise_version).await?)
     }
 
     async fn switch_zones(&self) -> Result<bool, CallFailure> {

@@ -17,7 +17,7 @@ use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read, Snapshot};
 use types::Feature;
-use types::command::{CatchUp, CommandKind};
+use types::command::{APPLY_VERSION, CatchUp, CommandKind};
 use types::ids::{TableId, WallTimeUs};
 use types::job::{Job, JobWork};
 use types::schema::{Role, Staleness, Table};
@@ -26,12 +26,26 @@ use crate::limits::{CATCH_UP_BYTES, REPAIR_STEP_MAX};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::schema::{reindex, stale_indexes};
-use crate::plan::unchanged::key_unchanged;
+use crate::plan::unchanged::{apply_version, key_unchanged};
 
 /// The kinds of keys that the search reads.
 const SEARCHED: [Kind; 4] = [Kind::Table, Kind::Index, Kind::UniqueIndex, Kind::Schedule];
 
 impl Planner {
+    /// Plans an entry that gives the state this build's version of apply, unless it has that
+    /// version. Statements are planned for the state's version, which only an entry can raise.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub fn raise_version(&self, read: &Arc<dyn Snapshot>, _: WallTimeUs) -> Result<Option<Plan>> {
+        if apply_version(&**read)? >= APPLY_VERSION {
+            return Ok(None);
+        }
+        let mut draft = Draft::default();
+        draft.require_version(APPLY_VERSION);
+        Ok(Some(draft.into_plan(Answer::done(""))?))
+    }
+
     /// Plans the next repair. Returns `None` if there is none.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use reqwest::multipart::{Form, Part};
 use reqwest::{Body, Method, RequestBuilder};
 
 use crate::admin::query_value;
-use crate::options::{Answer, RequestOptions};
+use crate::options::{Answer, RequestOptions, named};
 use crate::send::{Call, OpenResponse, receive, root_cause};
 use crate::{Client, Error};
 
@@ -175,7 +175,7 @@ impl Client {
         file: &FileReference,
         owner: Option<&str>,
     ) -> Result<Download, Error> {
-        let path = file_path(namespace, table, file, owner);
+        let path = file_path(namespace, table, file, owner)?;
         let options = RequestOptions::read();
         let call = Call {
             method: Method::GET,
@@ -203,6 +203,7 @@ impl Client {
         file: &FileReference,
         owner: Option<&str>,
     ) -> Result<String, Error> {
+        let path = file_path(namespace, table, file, owner)?;
         let mut request = FileTicketRequest::default();
         (request.namespace, request.table) = (namespace.into(), table.into());
         (request.sub, request.id) = (file.sub.clone(), file.id.clone());
@@ -210,7 +211,6 @@ impl Client {
         let options = RequestOptions::read();
         let issued = self.post(paths::AUTH_FILE_TICKET, &request, &options);
         let issued: Answer<TicketResponse> = issued.await?;
-        let path = file_path(namespace, table, file, owner);
         let separator = if owner.is_some() { '&' } else { '?' };
         let (url, ticket) = (issued.url, issued.body.ticket);
         Ok(format!("{url}{path}{separator}ticket={ticket}"))
@@ -218,12 +218,17 @@ impl Client {
 }
 
 /// Returns the path and the query of a download.
-fn file_path(namespace: &str, table: &str, file: &FileReference, owner: Option<&str>) -> String {
+fn file_path(
+    namespace: &str,
+    table: &str,
+    file: &FileReference,
+    owner: Option<&str>,
+) -> Result<String, Error> {
     let path = paths::file(&[namespace, table, &file.sub, &file.id].map(query_value));
-    match owner {
-        Some(owner) => format!("{path}?user_id={}", query_value(owner)),
+    Ok(match owner {
+        Some(owner) => format!("{path}?user_id={}", query_value(named(owner)?)),
         None => path,
-    }
+    })
 }
 
 fn form(request: &SqlRequest, files: Vec<Upload>) -> Result<Form, Error> {

@@ -103,3 +103,9 @@ impl<T> Deref for Answer<T> {
         &self.body
     }
 }
+
+/// Returns the name of the user for whom a call runs, or an error if the name is empty.
+pub(crate) fn named(user: &str) -> Result<&str, crate::Error> {
+    let refusal = || crate::Error::Configuration("the name of the user is empty".to_owned());
+    (!user.is_empty()).then_some(user).ok_or_else(refusal)
+}

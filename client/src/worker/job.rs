@@ -22,6 +22,7 @@ use super::tokens::{Streams, TokenWriter};
 use super::write::{JobWrite, Write, Writer, qualified, statement};
 use crate::files::FileInMemory;
 use crate::lock::lock;
+use crate::options::named;
 use crate::{Error, FileReference};
 
 /// For this long, a worker does not notice a new BIGINT column.
@@ -139,13 +140,14 @@ impl Job {
     /// Like [`Job::write`], for a statement that can run as any user and have files.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if the handler has ended, or if a file's content is a stream.
+    /// [`Error::Configuration`] if the handler has ended, if the name of the user is empty, or if a
+    /// file's content is a stream.
     pub fn try_write(&self, write: JobWrite) -> Result<(), Error> {
         let refused = |reason: &str| Err(Error::Configuration(reason.to_owned()));
         let user = match &write.writer {
             Writer::Owner => self.lease.message.user.as_deref(),
             Writer::Worker => None,
-            Writer::User(user) => Some(user.as_str()),
+            Writer::User(user) => Some(named(user)?),
         };
         let statement = statement(user, &write.sql, write.params);
         let Ok(files) = FileInMemory::all(write.files) else {
@@ -183,14 +185,14 @@ impl Job {
     }
 
     /// Like [`Job::query`], but runs as this user, for example [`Job::writer`]. It sees only the
-    /// rows that the user may select.
+    /// rows that the user may select. An empty name is an [`Error::Configuration`].
     pub async fn query_as(
         &self,
         user: &str,
         sql: &str,
         params: Vec<Value>,
     ) -> Result<ResultSet, Error> {
-        self.read(statement(Some(user), sql, params)).await
+        self.read(statement(Some(named(user)?), sql, params)).await
     }
 
     async fn read(&self, query: SqlStatement) -> Result<ResultSet, Error> {

@@ -116,16 +116,36 @@ def test_a_late_write_is_refused(root, alice, ns):
 
 def test_a_job_writes_as_a_named_user(root, alice):
     def answer(job):
-        for as_user in [True, "bob", False, None]:
+        for as_user in [True, "bob", False]:
             job.write(REPLY, [str(as_user)], as_user=as_user)
-        with pytest.raises(ValueError, match="empty"):
-            job.write(REPLY, ["nobody"], as_user="")
 
     alice.sql(ASK, ["a"])
     root.worker("questions", "agent", answer).run_until_idle()
     assert answers(alice) == ["True"]
     assert answers(root, as_user="bob") == ["bob"]
-    assert answers(root) == ["False", "None"]
+    assert answers(root) == ["False"]
+
+
+def test_an_empty_user_is_refused(root, alice):
+    def refuses(method, *arguments):
+        for empty in [None, ""]:
+            with pytest.raises(ValueError, match="as_user is empty"):
+                method(*arguments, as_user=empty)
+
+    def answer(job):
+        refuses(job.write, REPLY, ["nobody"])
+        refuses(job.query, "SELECT 1")
+        refuses(job.stream, ["nobody"], "tokens")
+        job.write(REPLY, ["checked"])
+
+    refuses(root.sql, REPLY, ["nobody"])
+    refuses(root.download, "messages", None)
+    refuses(root.file_url, "messages", None)
+    with root.transaction() as tx:
+        refuses(tx.sql, REPLY, ["nobody"])
+    alice.sql(ASK, ["a"])
+    root.worker("questions", "agent", answer).run_until_idle()
+    assert (answers(alice), answers(root)) == (["checked"], [])
 
 
 def test_unknown_options_are_refused(root, alice):
@@ -135,7 +155,7 @@ def test_unknown_options_are_refused(root, alice):
                 method(*arguments, **{name: value})
 
     def answer(job):
-        refuses(job.write, REPLY, ["a"], as_user=42, files=[Upload(b"")])
+        refuses(job.write, REPLY, ["a"], as_user=0, files=[Upload(b"")])
         refuses(job.query, "SELECT 1")
         refuses(job.download, None)
         refuses(job.stream, [], "tokens")
@@ -145,8 +165,8 @@ def test_unknown_options_are_refused(root, alice):
         refuses(client, timeout="1", retry_for=math.nan, vectors="floats", token=1, namespace=1)
     refuses(root.sql, "SELECT 1", as_user=True, timeout=-1, idempotency_key=1)
     refuses(root.batch, [], idempotency_key=1)
-    refuses(root.download, "messages", None, as_user="")
-    refuses(root.file_url, "messages", None, as_user="")
+    refuses(root.download, "messages", None, as_user=1)
+    refuses(root.file_url, "messages", None, as_user=1)
     refuses(root.follow, "messages", after=1, last=1.5)
     refuses(root.live, "messages", where=["id"], columns=1)
     with root.transaction() as tx:

@@ -45,9 +45,6 @@ def test_a_message_of_a_shared_row_names_its_writer(root, alice):
 
 def test_a_job_queries_as_a_named_user(root):
     def read(job):
-        for missing in [None, ""]:
-            with pytest.raises(ValueError, match="as_user"):
-                job.query(READ, as_user=missing)
         users = [job.writer, False, True]
         return ["".join(row["room"] for row in job.query(READ, as_user=user)) for user in users]
 

@@ -247,6 +247,16 @@ describe("histories", { concurrency: 3, timeout: 120_000 }, () => {
     assert.deepEqual(await seenBy(bob), ["SUM fact 1", "SUM fact 1"]);
     await root.sql("ALTER POLICY every ON posts USING (id <> '0000')");
     assert.deepEqual(await seenBy(alice), ["SUM fact 1", "SUM fact 1"]);
+
+    // A question without a writer must not get the rows that the worker sees.
+    const calls = model.doStreamCalls.length;
+    await root.sql(`
+      ALTER TOPIC ${ns}.questions DROP SOURCE posts ON INSERT;
+      INSERT INTO posts (id, chat_id, author, body) VALUES ('z', 'c', 'user', 'Hi');
+      ALTER TOPIC ${ns}.questions ADD SOURCE posts ON INSERT WHERE id = 'z'
+        WITH (backfill = true)`);
+    assert.match(String(await drain(root, chatAgent({ tables, model }))), /asUser is undefined/);
+    assert.equal(model.doStreamCalls.length, calls);
   });
 
   test("an_agent_downloads_few_files_for_a_question", async () => {

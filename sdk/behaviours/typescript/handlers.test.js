@@ -86,6 +86,29 @@ describe("handlers", { concurrency: 3 }, () => {
     assert.deepEqual(all, [["alice"], ["bob"], ["root"]]);
   });
 
+  test("an_empty_user_is_refused", async () => {
+    const { root, alice } = await setUp();
+    await ask(alice, "a");
+    const errors = await drain(root, async (job) => {
+      const calls = [
+        (options) => job.write(REPLY, ["nobody"], options),
+        (options) => job.query("SELECT 1", [], options),
+        (options) => job.stream(["nobody"], "tokens", options),
+        (options) => root.sql(REPLY, ["nobody"], options),
+        (options) => root.transaction((tx) => tx.sql(REPLY, ["nobody"], options)),
+        (options) => root.download("messages", {}, options),
+        (options) => root.fileUrl("messages", {}, options),
+      ];
+      for (const call of calls) {
+        for (const asUser of [undefined, null, ""]) {
+          await assert.rejects(async () => call({ asUser }), /option asUser/);
+        }
+      }
+      job.write(REPLY, ["checked"]);
+    });
+    assert.deepEqual([errors, await answers(alice), await answers(root)], [[], ["checked"], []]);
+  });
+
   test("unknown_options_are_refused", async () => {
     const { root, alice } = await setUp();
     await ask(alice, "a");
@@ -123,10 +146,7 @@ describe("handlers", { concurrency: 3 }, () => {
         (options) => root.worker("questions", "agent", () => {}).runUntilIdle(options),
       ];
       await refuses(calls, [{ as_user: "bob" }, "bob", { timeoutSeconds: "soon" }]);
-      await refuses(
-        [write],
-        [{ asUser: "" }, { asUser: null }, { asUser: 0 }, { files: { f: "" } }],
-      );
+      await refuses([write], [{ asUser: 0 }, { files: { f: "" } }]);
     });
     assert.deepEqual([errors, await answers(alice)], [[], []]);
 

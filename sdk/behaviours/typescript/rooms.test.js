@@ -43,7 +43,6 @@ describe("rooms", { concurrency: 3 }, () => {
     const seen = await results(root, "mentions", async (job) => {
       const read = async (asUser) =>
         (await job.query(READ, [], { asUser })).rows.map(({ room }) => room).join("");
-      for (const missing of [undefined, null, ""]) await assert.rejects(read(missing), /asUser/);
       return Promise.all([job.writer, false, true].map(read));
     });
     assert.deepEqual(seen, [["a", "ab", "ab"]]);

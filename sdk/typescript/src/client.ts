@@ -6,6 +6,7 @@ import type { Handler } from "./handler.js";
 import { LiveRows, type LiveOptions } from "./live.js";
 import type { Credentials } from "./login.js";
 import {
+  AS_USER,
   checked,
   checkNoOptions,
   either,
@@ -153,7 +154,7 @@ export class Client {
    * parameters, `sql` can have several statements. The result is that of the last.
    */
   async sql<R = Row>(sql: string, params?: Params, options: SqlOptions = {}): Promise<Result<R>> {
-    const kinds = { files: FILES, asUser: USER, ...BATCH };
+    const kinds = { files: FILES, asUser: AS_USER, ...BATCH };
     const { files, asUser, idempotencyKey, timeoutSeconds, signal } = checked(options, kinds);
     const body = statement(sql, params, asUser);
     const request = { headers: once(idempotencyKey), timeoutSeconds };
@@ -199,7 +200,7 @@ export class Client {
     file: FileCell,
     options: Pick<SqlOptions, "asUser" | "signal"> = {},
   ): Promise<Blob> {
-    const { asUser, signal } = checked(options, { asUser: USER, signal: SIGNAL });
+    const { asUser, signal } = checked(options, { asUser: AS_USER, signal: SIGNAL });
     return (await this.#call(signal)).download(table, file, asUser);
   }
 
@@ -209,7 +210,7 @@ export class Client {
     file: FileCell,
     options: Pick<SqlOptions, "asUser" | "signal"> = {},
   ): Promise<string> {
-    const { asUser, signal } = checked(options, { asUser: USER, signal: SIGNAL });
+    const { asUser, signal } = checked(options, { asUser: AS_USER, signal: SIGNAL });
     return (await this.#call(signal)).fileUrl(table, file, asUser);
   }
 

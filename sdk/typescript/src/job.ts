@@ -7,6 +7,7 @@ import { cut } from "./failure.js";
 import type { DeadLetter, Lease } from "./lease.js";
 import {
   ANY,
+  AS_USER,
   checked,
   checkNoOptions,
   either,
@@ -15,7 +16,6 @@ import {
   NUMBER,
   RECORD,
   TEXT,
-  USER,
 } from "./options.js";
 import { approvals, type ChatMessage } from "./parts.js";
 import { membersOf, type RaceMember, type Winner } from "./race.js";
@@ -30,8 +30,8 @@ import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import { NOTE_MAX_BYTES, type Writes } from "./writes.js";
 
 export interface WriteOptions {
-  /** The user whose rows it writes: by default the message's, and with `false` the worker. */
-  asUser?: boolean | string;
+  /** The user whose rows it writes, see {@link QueryOptions.asUser}. */
+  asUser?: boolean | string | undefined;
   /** The content of each `FILE('name')` in the statement. */
   files?: Record<string, Blob>;
 }
@@ -49,7 +49,7 @@ export interface StreamOptions {
   question?: unknown;
   /** The values of further columns, which are the same in each row. */
   columns?: Row;
-  /** The user whose rows it writes: by default the message's, and with `false` the worker. */
+  /** The user whose rows it writes, see {@link QueryOptions.asUser}. */
   asUser?: boolean | string | undefined;
 }
 
@@ -63,7 +63,7 @@ export interface WaitOptions {
   timeoutSeconds?: number;
 }
 
-const AS_USER = either(FLAG, USER);
+const JOB_USER = either(FLAG, AS_USER);
 const WRITE = /^\s*(insert|update|delete|merge|publish)\b/i;
 
 /** A message that a handler is working on. */
@@ -177,7 +177,7 @@ export class Job<R = Row> {
    * instead. Throws once the handler has returned.
    */
   write(sql: string, params?: Params, options: WriteOptions = {}): void {
-    const { asUser, files } = checked(options, { asUser: AS_USER, files: FILES });
+    const { asUser, files } = checked(options, { asUser: JOB_USER, files: FILES });
     this.#checkRunning();
     const writes = this.#steps.currentWrites() ?? this.#writes;
     writes.add(statement(sql, params, this.#userFor(asUser)), files);
@@ -290,10 +290,7 @@ export class Job<R = Row> {
     params?: Params,
     options: QueryOptions = {},
   ): Promise<Result<Q>> {
-    const { asUser } = checked(options, { asUser: AS_USER });
-    if (asUser === undefined && "asUser" in options) {
-      throw new TypeError("the option asUser is undefined; pass a name, or false for the worker");
-    }
+    const { asUser } = checked(options, { asUser: JOB_USER });
     if (WRITE.test(sql)) {
       throw new TypeError("use job.write, so that the write commits with the acknowledgement");
     }
@@ -331,7 +328,7 @@ export class Job<R = Row> {
     into: string,
     options: MessageOptions<ChatMessage> = {},
   ): Promise<string | ChatMessage> {
-    const kinds = { question: ANY, columns: RECORD, asUser: AS_USER, message: RECORD };
+    const kinds = { question: ANY, columns: RECORD, asUser: JOB_USER, message: RECORD };
     const { columns = {}, asUser } = checked(options, kinds);
     const { question = (this.row as Row).id } = options;
     if (typeof into !== "string") throw new TypeError("the table must be a string");

@@ -8,6 +8,8 @@ export interface Kind {
   convert?: (value: unknown) => unknown;
   /** True if `null` and an unfit `false` are errors. Otherwise they select the default. */
   refusesNull?: boolean;
+  /** True if `undefined` is an error when the key is present. Otherwise it selects the default. */
+  refusesUndefined?: boolean;
 }
 
 /** Returns the built-in type of a value, such as `Object`, `Map` or `Generator`. */
@@ -64,6 +66,8 @@ export const USER: Kind = {
   ...kind("the name of a user", (value) => typeof value === "string" && value !== ""),
   refusesNull: true,
 };
+/** The option `asUser`. A message without a writer must not get the rights of the worker. */
+export const AS_USER: Kind = { ...USER, refusesUndefined: true };
 
 /**
  * Returns a copy of the options that are set. Throws a TypeError for an unknown or ill-typed one,
@@ -81,8 +85,11 @@ export function checked<T extends object>(options: T, kinds: Record<keyof T, Kin
   }
   const copy = {} as T;
   for (const name of names) {
-    const { description, test, convert, refusesNull } = kinds[name];
+    const { description, test, convert, refusesNull, refusesUndefined } = kinds[name];
     const value = convert ? convert(options[name]) : options[name];
+    if (value === undefined && refusesUndefined && name in options) {
+      throw new TypeError(`the option ${name} is undefined; pass a name, or leave the option out`);
+    }
     // `false` is the result of `condition && value`.
     const isUnset = value === null || (value === false && !test(value));
     if (value === undefined || (isUnset && !refusesNull)) continue;

@@ -2,7 +2,7 @@
 
 import type { Api } from "./api.js";
 import { DuetError, WriteConflict } from "./errors.js";
-import { checked, USER } from "./options.js";
+import { AS_USER, checked } from "./options.js";
 import { statement, type Params, type Result, type ResultBody } from "./sql.js";
 import type { Row } from "./values.js";
 import { backoff, now, pause } from "./waiting.js";
@@ -24,7 +24,7 @@ export async function transact<T>(
 ): Promise<T> {
   const transaction = (send: Send): Transaction => ({
     async sql<R>(sql: string, params?: Params, options?: { asUser?: string }) {
-      const body = statement(sql, params, checked(options ?? {}, { asUser: USER }).asUser);
+      const body = statement(sql, params, checked(options ?? {}, { asUser: AS_USER }).asUser);
       return api.result<R>((await send((inside) => inside.sql(body))).at(-1));
     },
   });

@@ -12,7 +12,7 @@ from ._credentials import Token
 from ._job import AsyncJob
 from ._live import Change, Query
 from ._notify import JobStatus, Key
-from ._options import check_options, check_values, or_default
+from ._options import UserOption, check_options, check_values, or_default
 from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
 from ._transport import Transport
@@ -143,15 +143,15 @@ class AsyncClient:
         """Returns a transaction for `async with`, which commits unless the block raises."""
         return AsyncTransaction(self._api)
 
-    async def download(self, table: str, file: File, *, as_user: str | None = None) -> bytes:
+    async def download(self, table: str, file: File, **options: Unpack[UserOption]) -> bytes:
         """Returns the content of a file in a row of this table."""
-        check_values(as_user=as_user)
-        return await self._api.download(table, file, as_user)
+        check_options(options, UserOption)
+        return await self._api.download(table, file, options.get("as_user"))
 
-    async def file_url(self, table: str, file: File, *, as_user: str | None = None) -> str:
+    async def file_url(self, table: str, file: File, **options: Unpack[UserOption]) -> str:
         """Returns a URL, as for `<img>`, that downloads only this file for up to five minutes."""
-        check_values(as_user=as_user)
-        return await self._api.file_url(table, file, as_user)
+        check_options(options, UserOption)
+        return await self._api.file_url(table, file, options.get("as_user"))
 
     async def signal(
         self, topic: str, key: Key, name: str, value: object = None, *, user: str | None = None

@@ -122,14 +122,14 @@ class AsyncJob(Message):
         sql: str,
         params: Params = (),
         *,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         files: Mapping[str, Upload] | None = None,
     ) -> None:
         """Adds a statement, with its values and files as they are now, to the job's commit.
 
         It runs as the one named, or as the message's user, or as the worker if there is none. In a
         SHARED table, that user's grants and policies apply. With `as_user=False` it runs as the
-        worker. Inside a step, it commits with that step.
+        worker, and None is an error. Inside a step, it commits with that step.
         """
         self._lease.check()
         check_values(files=files)
@@ -205,10 +205,10 @@ class AsyncJob(Message):
         return await self._steps.race(name, members)
 
     def _user_for(self, as_user: object) -> str | None:
-        if isinstance(as_user, str):
+        if as_user is None or isinstance(as_user, str):
             check_values(as_user=as_user)
             return as_user
-        if as_user not in (True, False, None):
+        if not isinstance(as_user, bool):
             kind = type(as_user).__name__
             raise TypeError(f"as_user must be True, False or the name of a user, not {kind}")
         return self.user if as_user else None
@@ -223,8 +223,6 @@ class AsyncJob(Message):
         """
         if _WRITE.match(sql):
             raise ValueError("use job.write, so that the write commits with the acknowledgement")
-        if as_user is None:
-            raise ValueError("as_user is None; pass the name of a user, or False for the worker")
         api = self._lease.api
         request = api.request(
             statement(sql, params, self._user_for(as_user)), {}, is_background=True
@@ -249,7 +247,7 @@ class AsyncJob(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
     ) -> str: ...
 
     @overload
@@ -260,7 +258,7 @@ class AsyncJob(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         message: ChatMessage | None = ...,
     ) -> ChatMessage: ...
 
@@ -271,7 +269,7 @@ class AsyncJob(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         message: ChatMessage | Unset | None = Unset.UNSET,
     ) -> str | ChatMessage:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.

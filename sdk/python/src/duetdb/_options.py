@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from numbers import Integral, Real
 from ssl import SSLContext
-from typing import Any, TypeVar
+from typing import Any, TypedDict, TypeVar
 from uuid import UUID
 
 T = TypeVar("T")
@@ -36,6 +36,13 @@ _TYPES: dict[str, tuple[Any, str]] = {
 }
 
 
+class UserOption(TypedDict, total=False):
+    """The user for whom a call runs."""
+
+    #: Uses the rows and rights of this user. None and "" are errors.
+    as_user: str
+
+
 def check_options(given: Mapping[str, object], known: type) -> None:
     """Raises TypeError for a misspelt argument, which would otherwise be ignored."""
     if unknown := given.keys() - known.__annotations__.keys():
@@ -45,8 +52,13 @@ def check_options(given: Mapping[str, object], known: type) -> None:
 
 
 def check_values(**given: Any) -> None:
-    """Raises TypeError or ValueError for an option that has no meaning. None is the default."""
+    """Raises TypeError or ValueError for an option that has no meaning.
+
+    None is the default, except for `as_user`: a missing name must not select the caller's rights.
+    """
     for name, value in given.items():
+        if name == "as_user" and value in (None, ""):
+            raise ValueError(f"as_user is empty ({value!r}); pass a name, or leave the option out")
         if value is None:
             continue
         types, expected = _TYPES[name]
@@ -57,8 +69,6 @@ def check_values(**given: Any) -> None:
             raise ValueError(f"{name} must not be NaN")
         if name == "timeout" and value < 0:
             raise ValueError(f"timeout must not be negative, but is {value}")
-        if name == "as_user" and value == "":
-            raise ValueError("as_user must not be empty")
 
 
 def or_default(value: T | None, default: T) -> T:

@@ -23,6 +23,7 @@ from ._job import AsyncJob, Message
 from ._live import Change, Query
 from ._loop import background, in_thread, wait
 from ._notify import JobStatus, Key
+from ._options import UserOption
 from ._parts import ChatMessage
 from ._race import RaceMember, Winner
 from ._signals import stop_at_signals
@@ -68,9 +69,9 @@ class Transaction:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         wait(self._transaction.__aexit__(kind))
 
-    def sql(self, sql: str, params: Params = (), *, as_user: str | None = None) -> Result:
+    def sql(self, sql: str, params: Params = (), **options: Unpack[UserOption]) -> Result:
         """Runs a statement in the transaction."""
-        return wait(self._transaction.sql(sql, params, as_user=as_user))
+        return wait(self._transaction.sql(sql, params, **options))
 
 
 class Job(Message):
@@ -94,14 +95,14 @@ class Job(Message):
         sql: str,
         params: Params = (),
         *,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         files: Mapping[str, Upload] | None = None,
     ) -> None:
         """Adds a statement, with its values and files as they are now, to the job's commit.
 
         It runs as the one named, or as the message's user, or as the worker if there is none. In a
         SHARED table, that user's grants and policies apply. With `as_user=False` it runs as the
-        worker. Inside a step, it commits with that step.
+        worker, and None is an error. Inside a step, it commits with that step.
         """
         self._job.write(sql, params, as_user=as_user, files=files)
 
@@ -185,7 +186,7 @@ class Job(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
     ) -> str: ...
 
     @overload
@@ -196,7 +197,7 @@ class Job(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         message: ChatMessage | None = ...,
     ) -> ChatMessage: ...
 
@@ -207,7 +208,7 @@ class Job(Message):
         *,
         question: object = None,
         columns: Mapping[str, object] | None = None,
-        as_user: bool | str = True,
+        as_user: bool | str | None = True,
         message: ChatMessage | Unset | None = Unset.UNSET,
     ) -> str | ChatMessage:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.
@@ -325,13 +326,13 @@ class Client:
         """Returns a transaction for `with`, which commits unless the block raises."""
         return Transaction(self._client.transaction())
 
-    def download(self, table: str, file: File, *, as_user: str | None = None) -> bytes:
+    def download(self, table: str, file: File, **options: Unpack[UserOption]) -> bytes:
         """Returns the content of a file in a row of this table."""
-        return wait(self._client.download(table, file, as_user=as_user))
+        return wait(self._client.download(table, file, **options))
 
-    def file_url(self, table: str, file: File, *, as_user: str | None = None) -> str:
+    def file_url(self, table: str, file: File, **options: Unpack[UserOption]) -> str:
         """Returns a URL, as for `<img>`, that downloads only this file for up to five minutes."""
-        return wait(self._client.file_url(table, file, as_user=as_user))
+        return wait(self._client.file_url(table, file, **options))
 
     def signal(
         self, topic: str, key: Key, name: str, value: object = None, *, user: str | None = None

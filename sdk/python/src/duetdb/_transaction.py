@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Self
+from typing import Any, Self, Unpack
 
 from ._api import Api
 from ._credentials import Bearer
 from ._errors import Error, WriteConflict
-from ._options import check_values
+from ._options import UserOption, check_options
 from ._request import Request
 from ._sql import Params, Result, Statement, statement
 from ._values import Upload
@@ -55,12 +55,13 @@ class AsyncTransaction:
             message = "the transaction was rolled back, because one of its statements has failed"
             raise Error(message, "ROLLED_BACK")
 
-    async def sql(self, sql: str, params: Params = (), *, as_user: str | None = None) -> Result:
+    async def sql(self, sql: str, params: Params = (), **options: Unpack[UserOption]) -> Result:
         """Runs a statement in the transaction."""
         if not self._headers:
             raise RuntimeError("the transaction is not open; use it inside its `with` block")
-        check_values(as_user=as_user)
-        results = await self._run(self._api.request(statement(sql, params, as_user), self._headers))
+        check_options(options, UserOption)
+        body = statement(sql, params, options.get("as_user"))
+        results = await self._run(self._api.request(body, self._headers))
         return Result(results[-1], self._api.vectors)
 
     async def _write(self, statements: list[Statement], files: Mapping[str, Upload]) -> None:

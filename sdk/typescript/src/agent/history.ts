@@ -20,8 +20,9 @@ export interface History {
   summary?: string;
 }
 
-export function askerOf(job: Job<MessageRow>): { asUser: string | false } {
-  return { asUser: job.user ?? job.writer ?? false };
+/** Returns the options for the user who has asked. The job refuses them if there is none. */
+export function askerOf(job: Job<MessageRow>): { asUser: string | undefined } {
+  return { asUser: job.user ?? job.writer };
 }
 
 /** Returns the latest rows before the question, the oldest first. `where` can use `$3` and more. */

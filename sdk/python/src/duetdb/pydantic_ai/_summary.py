@@ -136,7 +136,7 @@ class Summaries:
                     return _Chat(stored["body"], covered, recent)
             # It can have the text of a deleted message.
             void = f"DELETE FROM {table} WHERE chat_id = $1 AND digest = $2"
-            job.write(void, [chat, stored["digest"]], as_user=asker or False)
+            job.write(void, [chat, stored["digest"]], as_user=asker)
         recent = await rows(count, f"*, {mark}")
         if len(recent) == count:
             # The limit may have split the oldest exchange.
@@ -186,7 +186,7 @@ class Summaries:
             tables = {"summaries": self.settings["table"], "messages": answer.tables["messages"]}
             sql = _STORE.format(**{name: qualified(each) for name, each in tables.items()})
             values = [_key(covered[0]), _key(covered[-1]), _digest(covered), text]
-            job.write(sql, values, as_user=job.user or job.writer or False)
+            job.write(sql, values, as_user=job.user or job.writer)
         await answer.report(usage)
         model = self.settings.get("model") or self.agent_model or ""
         name = model if isinstance(model, str) else model.model_name

@@ -77,19 +77,35 @@ async fn a_late_write_is_refused() {
 async fn a_job_writes_as_a_named_user() {
     let app = App::start(1).await;
     let bob = app.root.create("bob", "user").await;
-    app.ask(&["a", "unknown"]).await;
+    app.ask(&["a"]).await;
     let handler = async |job: Job| {
         let write = |body: &str| JobWrite::new(REPLY, vec![body.into()]);
         job.try_write(write("owner"))?;
         job.try_write(write("worker").by_worker())?;
-        let user = if id(&job) == "a" { "bob" } else { "" };
-        Ok(job.try_write(write("named").by_user(user))?)
+        Ok(job.try_write(write("named").by_user("bob"))?)
     };
     app.worker(|_| {}).run_until_idle(handler).await.unwrap();
     assert_eq!(app.alice.cells(ANSWERS).await, json!([["owner"]]));
     assert_eq!(app.root.cells(ANSWERS).await, json!([["worker"]]));
     assert_eq!(bob.cells(ANSWERS).await, json!([["named"]]));
-    app.assert_dead(&[("unknown", "")]).await;
+}
+
+#[tokio::test]
+async fn an_empty_user_is_refused() {
+    let app = App::start(1).await;
+    app.ask(&["a"]).await;
+    let handler = async |job: Job| {
+        let write = JobWrite::new(REPLY, vec!["nobody".into()]).by_user("");
+        let read = job.query_as("", "SELECT 1", vec![]).await;
+        for error in [job.try_write(write).unwrap_err(), read.unwrap_err()] {
+            assert!(error.to_string().contains("user is empty"), "{error}");
+        }
+        job.write(REPLY, vec!["checked".into()]);
+        Ok(())
+    };
+    app.worker(|_| {}).run_until_idle(handler).await.unwrap();
+    assert_eq!(app.alice.cells(ANSWERS).await, json!([["checked"]]));
+    assert_eq!(app.root.cells(ANSWERS).await, json!([]));
 }
 
 #[tokio::test]

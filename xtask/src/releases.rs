@@ -11,7 +11,7 @@ use crate::rocksdb;
 use crate::tidy::{File, interface};
 
 /// The commit of the latest release.
-pub const LATEST: &str = "b694e21f";
+pub const LATEST: &str = "27dd1a1a";
 
 /// Returns the path of the server of a commit. It is built once per machine.
 pub fn server(workspace: &Workspace, commit: &str) -> Result<PathBuf> {

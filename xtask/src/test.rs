@@ -21,6 +21,7 @@ const DUET_BIN: &str = "DUET_BIN";
 /// Environment variable with the path of the server from which a test upgrades.
 const DUET_OLD_BIN: &str = "DUET_OLD_BIN";
 /// Environment variables with the paths of the servers of these earlier releases.
+const DUET_B694E21F_BIN: &str = "DUET_B694E21F_BIN";
 const DUET_F516A101_BIN: &str = "DUET_F516A101_BIN";
 const DUET_5024A059_BIN: &str = "DUET_5024A059_BIN";
 /// Environment variable that makes generators run widely, and more tests use three nodes.
@@ -136,6 +137,7 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     let needs = |variable| env::var_os(variable).is_none();
     for (variable, commit, is_tested) in [
         (DUET_OLD_BIN, releases::LATEST, has_all),
+        (DUET_B694E21F_BIN, "b694e21f", has_all),
         (DUET_F516A101_BIN, "f516a101", has_all),
         (DUET_5024A059_BIN, "5024a059", is_large && may_upgrade),
     ] {
@@ -300,6 +302,7 @@ fn binaries(workspace: &Workspace, variables: &Variables) -> Result<Vec<PathBuf>
     for server in [
         DUET_BIN,
         DUET_OLD_BIN,
+        DUET_B694E21F_BIN,
         DUET_F516A101_BIN,
         DUET_5024A059_BIN,
         servers::PLANTED,

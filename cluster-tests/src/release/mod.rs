@@ -8,17 +8,20 @@
 //! data.tar.gz          the data in each `Form`, and the time at which it was written
 //! answers.txt          the release's answers to read.txt with its data directory
 //! answers-restored.txt the same after a restore, which ends all leases
+//! three-nodes.tar.gz   the data of three nodes, of which one lags, see `three_nodes`
 //! interface.txt        its commands, flags, routes and metrics, see `interface`
 //! system-tables.txt    the columns of its system tables
 //! rust.txt             the public items of `api` and `client`, which `cargo xtask tidy` compares
 //! programs/            a program for each SDK
 //! programs/data.tar.gz a stopped node with jobs that the programs have begun, and must finish
+//! manual.tar.gz        the pages of its manual, and its tests that run their examples
 //! ```
 
 mod interface;
 pub mod record;
 mod script;
 pub mod system_tables;
+pub mod three_nodes;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -39,6 +42,9 @@ const KEY: &str = "backup.key";
 pub const INTERFACE: &str = "interface.txt";
 /// File with the lines of [`system_tables::describe`].
 pub const SYSTEM_TABLES: &str = "system-tables.txt";
+/// The changelog's step for programs that rely on public tables, the default up to 27dd1a1a. It
+/// precedes their statements on a new cluster. Recorded data needs no step.
+pub const UPGRADE_STEP: &str = "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC";
 
 /// A way in which a release has stored its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +103,15 @@ impl Release {
         script::run(cluster, &self.text(script)).await
     }
 
+    /// Same as [`Release::run`] for a cluster that still has a member of the release. Leaves out
+    /// the paragraphs with [`UPGRADE_STEP`], which this build accepts only after the upgrade.
+    pub async fn run_during_upgrade(&self, cluster: &Cluster, script: &str) -> String {
+        let text = self.text(script);
+        let paragraphs = text.split("\n\n");
+        let kept: Vec<&str> = paragraphs.filter(|it| !it.contains(UPGRADE_STEP)).collect();
+        script::run(cluster, &kept.join("\n")).await
+    }
+
     /// Returns a stopped node with a copy of the data. The tested binary restores a backup.
     pub async fn unpack(&self, form: Form) -> Cluster {
         let mut cluster = Cluster::describe(1, &[]);
@@ -109,19 +124,13 @@ impl Release {
             restore.extend(["--at", "latest", "--key-file", text(&key)]);
         }
 
-        // Turn the clock back, because messages, groups and idempotency keys expire.
-        let written_at = fs::read_to_string(unpacked.join(WRITTEN_AT)).expect("the file exists");
-        let written_at: i64 = written_at.parse().expect("the file contains a number");
-        cluster.give_clocks();
-        let clock = cluster.nodes()[0].clock();
-        clock.set(written_at + 60 - now_seconds());
-
+        turn_clocks_back(&mut cluster);
         if matches!(form, Form::Crashed | Form::Stopped) {
             fs::rename(&stored, &data_dir).expect("the release has this form");
         } else {
             let restored = cluster
                 .duet_command(&restore)
-                .envs(clock.env())
+                .envs(cluster.nodes()[0].clock().env())
                 .output()
                 .await;
             let restored = restored.expect("the tested binary starts");
@@ -135,7 +144,9 @@ impl Release {
     pub async fn cluster_for_program(&self) -> Cluster {
         let programs = Release(self.0.join("programs"));
         if !programs.0.join(DATA).exists() {
-            return Cluster::start(3).await;
+            let cluster = Cluster::start(3).await;
+            cluster.root().await.ok(UPGRADE_STEP).await;
+            return cluster;
         }
         let mut cluster = programs.unpack(Form::Stopped).await;
         cluster.restart(&[0]).await;
@@ -155,8 +166,24 @@ impl Release {
             }
         }
         cluster.bootstrap().await;
+        let root = cluster.root().await;
+        root.ok(UPGRADE_STEP).await;
+        // Another step of the changelog: the script locks eve out, which now needs an account.
+        root.ok("CREATE USER eve").await;
         self.run(&cluster, "write.txt").await;
         interface::names(&cluster).await
+    }
+}
+
+/// Sets the clocks to a minute after the unpacked data was written, because messages, groups and
+/// idempotency keys expire.
+fn turn_clocks_back(cluster: &mut Cluster) {
+    let written_at = fs::read_to_string(cluster.directory().join(WRITTEN_AT));
+    let written_at = written_at.expect("the file exists").parse::<i64>();
+    let offset = written_at.expect("the file contains a number") + 60 - now_seconds();
+    cluster.give_clocks();
+    for node in cluster.nodes() {
+        node.clock().set(offset);
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{
     DATA, Form, INTERFACE, KEY, Release, SYSTEM_TABLES, WRITTEN_AT, now_seconds, run,
-    system_tables, text, url,
+    system_tables, text, three_nodes, url,
 };
 use crate::cluster::REAL_HASHES;
 use crate::{Cluster, wait};
@@ -27,6 +27,7 @@ pub async fn record(release: &Release) {
         let (answers, _) = release.answers(form).await;
         write(&release.0.join(form.answers()), &answers);
     }
+    three_nodes::record(release).await;
 }
 
 /// Runs `write.txt` on a single node, and packs its data in every form.
@@ -63,14 +64,17 @@ async fn write_data(release: &Release, has_backups: bool) {
     run("cp", &[&"-R", &data_dir, &place(Form::Stopped)]);
 
     write(&kept.join(WRITTEN_AT), &now_seconds().to_string());
+    pack(&kept, &release.0.join(DATA));
+}
+
+pub(super) fn pack(kept: &Path, archive: &Path) {
     // RocksDB's files LOG and LOG.old.* only describe the machine.
-    let archive = release.0.join(DATA);
     run(
         "tar",
         &[&"-czf", &archive, &"--exclude=LOG*", &"-C", &kept, &"."],
     );
 }
 
-fn write(path: &Path, text: &str) {
+pub(super) fn write(path: &Path, text: &str) {
     fs::write(path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
 }

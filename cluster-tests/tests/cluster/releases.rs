@@ -2,13 +2,19 @@
 
 mod dropped_group;
 mod files;
+mod manual;
+mod outdated;
 mod programs;
 mod search_indexes;
 
 use std::path::{Path, PathBuf};
 
-use cluster_tests::Cluster;
-use cluster_tests::release::{Form, INTERFACE, Release, SYSTEM_TABLES, system_tables};
+use cluster_tests::release::{Form, INTERFACE, Release, SYSTEM_TABLES, system_tables, three_nodes};
+use cluster_tests::{Cluster, digests, sound};
+use serde_json::json;
+
+/// The names that the changelog lists as removed.
+const REMOVED: [&str; 2] = ["field ResultSet copies", "field SqlRequest copies"];
 
 /// Returns the directory with those of all releases.
 pub fn directory() -> PathBuf {
@@ -16,7 +22,7 @@ pub fn directory() -> PathBuf {
 }
 
 /// Returns the releases that have this file.
-fn releases_with(file: &str) -> Vec<Release> {
+pub fn releases_with(file: &str) -> Vec<Release> {
     let all = std::fs::read_dir(directory()).unwrap();
     let all = all.map(|entry| Release(entry.unwrap().path()));
     let found: Vec<Release> = all
@@ -32,22 +38,26 @@ async fn assert_same_answers(form: Form) {
     releases.sort_by_cached_key(|release| release.text("write.txt").len());
     let latest = releases.len() - 1;
     let only_in_full_tier = match form {
-        Form::Stopped | Form::Backup => 0..0,
-        Form::Crashed => 1..latest,
+        Form::Stopped => 0..0,
+        Form::Crashed | Form::Backup => 1..latest,
         Form::ArchivedLog => 0..latest,
     };
     releases.drain(cluster_tests::size::by_tier(only_in_full_tier, 0..0));
     for release in releases {
         let (then, (now, cluster)) = (release.text(form.answers()), release.answers(form).await);
-        cluster_tests::sound::assert_sound(&cluster).await;
-        for (then, now) in then.split("\n\n").zip(now.split("\n\n")) {
-            assert!(
-                then == now,
-                "{release:?} answered\n{then}\nbut this build answers\n{now}"
-            );
-        }
-        assert_eq!(then.len(), now.len(), "{release:?} has other steps");
+        sound::assert_sound(&cluster).await;
+        compare(&release, &then, &now);
     }
+}
+
+fn compare(release: &Release, then: &str, now: &str) {
+    for (then, now) in then.split("\n\n").zip(now.split("\n\n")) {
+        assert!(
+            then == now,
+            "{release:?} answered\n{then}\nbut this build answers\n{now}"
+        );
+    }
+    assert_eq!(then.len(), now.len(), "{release:?} has other steps");
 }
 
 #[tokio::test]
@@ -58,6 +68,24 @@ async fn the_data_directory_of_a_stopped_node_opens() {
 #[tokio::test]
 async fn the_log_of_a_crashed_node_keeps_its_meaning() {
     assert_same_answers(Form::Crashed).await;
+}
+
+#[tokio::test]
+async fn a_node_that_lags_reaches_the_state_that_the_release_has_computed() {
+    for release in releases_with(three_nodes::ANSWERS) {
+        let (_lock, cluster) = three_nodes::start(&release).await;
+        digests::assert_same_state(&cluster).await;
+        let now = release.run(&cluster, "read.txt").await;
+        compare(&release, &release.text(three_nodes::ANSWERS), &now);
+
+        // A message that has waited since the release gets a writer with its row's next change.
+        let root = cluster.root().await;
+        root.ok("EXECUTE AS USER 'alice' (UPDATE app.meetings SET due = NULL WHERE id = 2)")
+            .await;
+        let request = json!({"topic_id": "app.begun", "start": {"Offset": 1}});
+        assert_eq!(root.consume(request).await.messages()[0]["writer"], "alice");
+        sound::assert_sound(&cluster).await;
+    }
 }
 
 #[tokio::test]
@@ -80,7 +108,8 @@ async fn statements_flags_routes_and_metrics_remain() {
         let has_run = |release: &mut Release| script.starts_with(&release.text("write.txt"));
         for release in unchecked.extract_if(.., has_run) {
             let then = release.text(INTERFACE);
-            let lost: Vec<&str> = then.lines().filter(|name| !now.contains(*name)).collect();
+            let is_lost = |name: &&str| !now.contains(*name) && !REMOVED.contains(name);
+            let lost: Vec<&str> = then.lines().filter(is_lost).collect();
             assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
         }
     }

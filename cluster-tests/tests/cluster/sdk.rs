@@ -147,10 +147,10 @@ async fn tanstack_collections_in_a_browser() {
 }
 
 #[tokio::test]
-#[ignore = "needs the server of the latest release"]
+#[ignore = "needs the server of b694e21f"]
 async fn tanstack_collections_with_older_nodes() {
     let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier("DUET_OLD_BIN"));
+    cluster.set_server(binary::of_full_tier("DUET_B694E21F_BIN"));
     cluster.bootstrap().await;
     let file = "sdk/behaviours/typescript/collections.test.js";
     run_with(cluster, node_with(&[file.into()], &[])).await;

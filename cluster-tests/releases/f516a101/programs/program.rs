@@ -205,7 +205,7 @@ async fn cluster(db: &Client) -> Done {
     }
     assert!(db.cluster_diagnosis().await?.last_backup.is_none());
     let diagnosis = db.cluster_diagnosis_report().await?.body;
-    assert!(diagnosis.provider_tables.is_none());
+    assert!(diagnosis.provider_tables.is_some());
     assert_eq!(db.check_state().await?.violations, Vec::<String>::new());
     Ok(())
 }

@@ -214,16 +214,20 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
 }
 
 #[tokio::test]
-#[ignore = "runs the page, the worker, the tests and the compiler of two projects"]
-async fn the_projects_of_b694e21f_still_run() {
+#[ignore = "runs the page, the worker, the tests and the compiler of four projects"]
+async fn the_projects_of_releases_still_run() {
     let python = PathBuf::from(interpreter().as_std().get_program());
     let sdk = root().join("sdk/python/src");
     let as_alice = |statement: &str| format!("EXECUTE AS USER 'alice' ({statement})");
-    for (language, test) in [("typescript", "npm test"), ("python", ".venv/bin/pytest")] {
+    let languages = [("typescript", "npm test"), ("python", ".venv/bin/pytest")];
+    let releases = crate::releases::releases_with("projects.tar.gz");
+    let projects = releases
+        .iter()
+        .flat_map(|release| languages.map(|language| (release, language)));
+    for (release, (language, test)) in projects {
         let mut project = Project::empty();
         let mut tar = Command::new("tar");
-        tar.arg("-xzf")
-            .arg(crate::releases::directory().join("b694e21f/projects.tar.gz"));
+        tar.arg("-xzf").arg(release.0.join("projects.tar.gz"));
         tar.args(["--strip-components=1", language]);
         assert!(
             tar.current_dir(project.path(""))

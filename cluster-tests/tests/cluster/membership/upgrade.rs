@@ -23,7 +23,9 @@ use crate::support::history::assert_history;
 /// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
 /// The latest release, whose scripts use everything that it can store.
-const LATEST: &str = "b694e21f";
+const LATEST: &str = "27dd1a1a";
+/// Variable with the path of the server of b694e21f, the last release before version 14 of apply.
+const B694E21F: &str = "DUET_B694E21F_BIN";
 /// Variable with the path of the server of f516a101, the last release before version 13 of apply.
 const F516A101: &str = "DUET_F516A101_BIN";
 const WRITERS: u32 = 6;
@@ -102,11 +104,12 @@ async fn assert_agreement(variable: &str, commit: &str) {
     cluster.bootstrap().await;
     let release = Release(crate::releases::directory().join(commit));
     let ids = cluster.ids().await;
-    for (leader, script) in [(ids[0], "write.txt"), (ids[1], "read.txt")] {
-        cluster.client().transfer_leader(leader).await.unwrap();
-        release.run(&cluster, script).await;
-        assert_same_state(&cluster).await;
-    }
+    cluster.client().transfer_leader(ids[0]).await.unwrap();
+    release.run(&cluster, "write.txt").await;
+    assert_same_state(&cluster).await;
+    cluster.client().transfer_leader(ids[1]).await.unwrap();
+    release.run_during_upgrade(&cluster, "read.txt").await;
+    assert_same_state(&cluster).await;
 }
 
 /// Inserts a row with the idempotency key of a step. Returns the log index of the first insert with
@@ -196,7 +199,7 @@ async fn upgrade_refusing(cluster: &mut Cluster, root: &User, new: &[&str]) {
 #[tokio::test]
 async fn a_group_of_the_older_build_has_tenants_priorities_and_notes_after_the_upgrade() {
     let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.set_server(binary::of_full_tier(B694E21F));
     cluster.bootstrap().await;
     let root = cluster.root().await;
     root.ok(&SCHEMA.replace("{ns}", "public")).await;

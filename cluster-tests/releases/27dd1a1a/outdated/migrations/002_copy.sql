@@ -1,0 +1,2 @@
+ALTER TABLE app.todos ADD COLUMN task TEXT;
+UPDATE app.todos SET task = title;

@@ -1,0 +1,258 @@
+//! The handlers of the jobs that the Rust client of 27dd1a1a has stored.
+//!
+//! make.py has stored the jobs of [`begin`], and [`finish`] finishes them.
+
+use std::pin::pin;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use client::RaceMember::{Signal, Sleep};
+use client::{
+    Child, ChildFailed, ChildOutcome, ChildState, Client, Failure, Job, JobState, Parent,
+    WaitError, Worker, WorkerOptions,
+};
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+type Done<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const DAY: Duration = Duration::from_secs(86_400);
+const TRIPS: &str = "rust.trips";
+const TASKS: &str = "rust.tasks";
+const REVIEWS: &str = "rust.reviews";
+
+/// The work that this process has done, whether or not it has committed.
+static CALLS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Returns the clients of the worker and of a user.
+pub fn connect(urls: &[String]) -> Done<(Client, Client)> {
+    let connect = |user| {
+        let builder = Client::builder().urls(urls);
+        builder.credentials(user, "correct horse 9").build()
+    };
+    Ok((connect("worker")?, connect("alice")?))
+}
+
+fn worker(service: &Client, topic: &str) -> Worker {
+    let worker = service.worker(topic, "agent", WorkerOptions::default());
+    worker.stop_between_steps(true)
+}
+
+fn note(job: &Job, text: String) -> String {
+    CALLS.lock().unwrap().push(text.clone());
+    job.write("INSERT INTO rust.notes VALUES ($1)", vec![json!(text)]);
+    text
+}
+
+/// Asserts that exactly this work has run and committed since the last call.
+async fn assert_work(alice: &Client, notes: &[&str]) -> Done {
+    let (mut notes, mut calls) = (notes.to_vec(), std::mem::take(&mut *CALLS.lock().unwrap()));
+    notes.sort_unstable();
+    calls.sort_unstable();
+    assert_eq!(calls, notes);
+    let deleted = alice.sql("DELETE FROM rust.notes RETURNING text").await?;
+    let rows = deleted.results[0].rows.iter().flatten().flatten();
+    let mut committed: Vec<&str> = rows.filter_map(Value::as_str).collect();
+    committed.sort_unstable();
+    assert_eq!(committed, notes);
+    Ok(())
+}
+
+async fn review(job: Job) -> Result<(), Failure> {
+    let parent: &Parent = job.parent.as_ref().ok_or("no parent")?;
+    assert_eq!((&*parent.topic, &*parent.group), (TASKS, "agent"));
+    assert_eq!((&*parent.name, parent.partition), ("review", 0));
+    job.set_result(note(&job, format!("reviewed {}", job.row_as::<String>()?)))
+}
+
+async fn task(job: Job) -> Result<(), Failure> {
+    let city = job.row["city"].as_str().ok_or("no city")?;
+    if city == "Atlantis" {
+        return Err("no such city".into());
+    }
+    let draft = async { Ok(note(&job, format!("draft {city}"))) };
+    let mut text = job.step("draft", draft).await?;
+    if city == "Bonn" {
+        let child = job.spawn("review", REVIEWS, "agent", &text).await?;
+        text = job.join::<String>(&[child], None).await?.remove(0);
+    }
+    job.set_result(text)
+}
+
+async fn join(job: &Job) -> Result<(), Failure> {
+    let visit = |city: &str| job.spawn("visit", TASKS, "agent", json!({"city": city}));
+    let plan = async { Ok(note(job, "Ulm Bonn".into())) };
+    let plan = job.step("plan", plan).await?;
+    let (first, second) = plan.split_once(' ').ok_or("no cities")?;
+    let children: [Child; 2] = tokio::try_join!(visit(first), visit(second))?.into();
+    assert_eq!([&children[0].name, &children[1].name], ["visit", "visit#2"]);
+    let failed: ChildFailed = match job.join::<Value>(&[visit("Atlantis").await?], None).await {
+        Err(WaitError::ChildFailed(failed)) => failed,
+        other => return Err(format!("expected ChildFailed, not {other:?}").into()),
+    };
+    let outcome: &ChildOutcome = &failed.outcomes[0];
+    assert_eq!(
+        (&*failed.child, failed.state),
+        ("visit#3", ChildState::Failed)
+    );
+    assert!(outcome.result.is_null() && outcome.error == failed.error);
+    assert!(
+        failed
+            .error
+            .is_some_and(|text| text.contains("no such city"))
+    );
+    let results: Vec<String> = job.join(&children, Some(DAY)).await?;
+    note(job, results.join(", "));
+    Ok(())
+}
+
+async fn race(job: &Job) -> Result<(), Failure> {
+    let (order, offered) = (&Mutex::new(Vec::new()), &Notify::new());
+    let offer = |name: &'static str| async move {
+        let work = async {
+            if name == "slow" {
+                offered.notified().await;
+            }
+            Ok(note(job, name.into()))
+        };
+        let text = job.step("offer", work).await?;
+        order.lock().unwrap().push(text);
+        offered.notify_one();
+        Ok::<(), Failure>(())
+    };
+    tokio::try_join!(offer("slow"), offer("fast"))?;
+    let mut order = order.lock().unwrap().clone();
+    let mut approval = pin!(job.wait_for::<String>("approval", None));
+    let approval = loop {
+        let change = tokio::select! {
+            approval = &mut approval => break approval?,
+            change = job.wait_for::<String>("change", None) => change?,
+            // sleep: it loses every race.
+            _ = job.sleep(DAY) => return Err("a day has passed".into()),
+        };
+        order.push(job.step("change", async { Ok(note(job, change)) }).await?);
+    };
+    note(job, format!("{} {approval}", order.join(" ")));
+    Ok(())
+}
+
+async fn both(job: &Job) -> Result<(), Failure> {
+    let seat = job.wait_for::<u32>("seat", Some(DAY));
+    let (seat, meal) = tokio::try_join!(seat, job.wait_for::<String>("meal", None))?;
+    note(job, format!("{seat} {meal}"));
+    Ok(())
+}
+
+/// Races without `Job::race`. The stored race is open in one job, and decided in the other.
+async fn native(job: &Job) -> Result<(), Failure> {
+    let winner = tokio::select! {
+        biased;
+        yes = job.wait_for::<String>("yes", None) => yes?,
+        no = job.wait_for::<String>("no", None) => no?,
+        // sleep: it loses every race.
+        _ = job.sleep(DAY) => return Err("a day has passed".into()),
+    };
+    let text = format!("{} {winner}", job.key.as_deref().ok_or("no key")?);
+    let text = job.step("choose", async { Ok(note(job, text)) }).await?;
+    let last = job.wait_for::<String>("yes", None).await?;
+    note(job, format!("{text} {last}"));
+    Ok(())
+}
+
+async fn explicit(job: &Job) -> Result<(), Failure> {
+    let members = [
+        ("ok", Signal("ok")),
+        ("hint", Signal("hint")),
+        ("late", Sleep(DAY)),
+    ];
+    loop {
+        let winner = job.race("approval", &members).await?;
+        let text = winner.signal::<String>()?.value;
+        if winner.name == "ok" {
+            note(job, format!("ok {text}"));
+            return Ok(());
+        }
+        job.step("hint", async { Ok(note(job, text)) }).await?;
+    }
+}
+
+async fn trip(job: Job) -> Result<(), Failure> {
+    match job.key.as_deref() {
+        Some("join") => join(&job).await,
+        Some("race") => race(&job).await,
+        Some("both") => both(&job).await,
+        Some("explicit") => explicit(&job).await,
+        _ => native(&job).await,
+    }
+}
+
+async fn assert_states(alice: &Client, expected: &[JobState]) -> Done {
+    for key in ["join", "race", "both", "open", "decided", "explicit"] {
+        let jobs = alice.jobs(TRIPS, key, None).await?;
+        let states: Vec<JobState> = jobs.iter().map(|job| job.state).collect();
+        assert_eq!(states, expected, "{key}");
+    }
+    Ok(())
+}
+
+/// Begins the jobs, and runs each of them until it waits.
+pub async fn begin(service: &Client, alice: &Client) -> Done {
+    let insert = "INSERT INTO rust.requests VALUES ('join'), ('race'), ('both'), ('open'),
+        ('decided'), ('explicit')";
+    alice.sql(insert).await?;
+    worker(service, TRIPS).run_until_idle(trip).await?;
+    worker(service, TASKS).run_until_idle(task).await?;
+    for (key, name, value) in [
+        ("race", "change", "later"),
+        ("both", "meal", "fish"),
+        ("decided", "no", "never"),
+        ("explicit", "hint", "cheaper"),
+    ] {
+        assert_eq!(alice.signal(TRIPS, key, name, value, None).await?, 1);
+    }
+    worker(service, TRIPS).run_until_idle(trip).await?;
+    let notes = [
+        "Ulm Bonn",
+        "draft Ulm",
+        "draft Bonn",
+        "fast",
+        "slow",
+        "later",
+        "decided never",
+        "cheaper",
+    ];
+    assert_work(alice, &notes).await?;
+    assert_states(alice, &[JobState::Waiting]).await
+}
+
+/// Finishes the stored jobs, and repeats none of their steps.
+pub async fn finish(service: &Client, alice: &Client) -> Done {
+    assert_states(alice, &[JobState::Waiting]).await?;
+    for (key, name, value) in [
+        ("race", "approval", json!("yes")),
+        ("both", "seat", json!(7)),
+        ("open", "no", json!("rather not")),
+        ("explicit", "ok", json!("then")),
+    ] {
+        assert_eq!(alice.signal(TRIPS, key, name, value, None).await?, 1);
+    }
+    worker(service, TRIPS).run_until_idle(trip).await?;
+    for key in ["open", "decided"] {
+        assert_eq!(alice.signal(TRIPS, key, "yes", "after all", None).await?, 1);
+    }
+    worker(service, REVIEWS).run_until_idle(review).await?;
+    worker(service, TASKS).run_until_idle(task).await?;
+    worker(service, TRIPS).run_until_idle(trip).await?;
+    let notes = [
+        "reviewed draft Bonn",
+        "draft Ulm, reviewed draft Bonn",
+        "fast slow later yes",
+        "7 fish",
+        "ok then",
+        "open rather not",
+        "open rather not after all",
+        "decided never after all",
+    ];
+    assert_work(alice, &notes).await?;
+    assert_states(alice, &[]).await
+}

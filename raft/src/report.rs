@@ -38,6 +38,9 @@ pub struct Report {
     /// True if the node was started without background work.
     #[prost(bool, tag = "10")]
     pub no_background_work: bool,
+    /// Number of the `undeleted_files` that wait for ALTER SYSTEM ADOPT FILES.
+    #[prost(uint64, tag = "11")]
+    pub unadopted_files: u64,
 }
 
 /// The beginning of a list of names.

@@ -125,6 +125,36 @@ impl Deleted {
     }
 }
 
+/// The copies that began before the last recovery, unless an operator has adopted them since. The
+/// old cluster may still need their objects, so the leader deletes none of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Inherited {
+    /// The log index of the recovery, or 0 if nothing is inherited.
+    before: LogIndex,
+}
+
+impl Inherited {
+    /// Finds these copies in a state.
+    pub fn of(read: &dyn Read) -> Result<Inherited> {
+        let foundings = read.get(&meta::foundings())?.unwrap_or_default();
+        let founded = foundings
+            .last_chunk()
+            .copied()
+            .map_or(0, u64::from_be_bytes);
+        let adopted = match read.get(&catalog::counter(catalog::COUNTER_ADOPTED_FILES))? {
+            Some(stored) => versioned(&stored)?.0.index,
+            None => 0,
+        };
+        let before = if adopted < founded { founded } else { 0 };
+        Ok(Inherited { before })
+    }
+
+    /// Returns true if the copy is one of them.
+    pub fn contains(self, copy: FileCopy) -> bool {
+        copy.attempt < self.before
+    }
+}
+
 fn split(kind: Kind, key: &[u8]) -> Result<(FileId, &[u8])> {
     catalog::split_of_file(kind, key).map_err(|error| violation(error.to_string()))
 }

@@ -121,6 +121,9 @@ pub struct Member {
     /// Number of files that wait to be deleted from a bucket, if any. Only the leader has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undeleted_files: Option<u64>,
+    /// Number of those that wait for `ALTER SYSTEM ADOPT FILES` after a recovery, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unadopted_files: Option<u64>,
     /// The objects in the cluster's directory of a bucket of which it has no record, if any. Only
     /// the leader has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,10 +1,11 @@
-//! Plans ALTER SYSTEM SET files_to. The service checks that all members reach the place.
+//! Plans the statements about the bucket of files. The service checks that all members reach a new
+//! place.
 
 use prost::Message;
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use storage::file_copies;
-use storage::keys::meta;
+use storage::keys::{catalog, meta};
 use types::file::hex;
 use types::files_to::{HOME, Place};
 use types::schema::Role;
@@ -40,6 +41,15 @@ pub(super) fn set(context: &Context<'_>, url: Option<&str>) -> Result<Plan> {
     let value = url.unwrap_or("not set");
     draft.audit_object(&context.session, "ALTER SYSTEM", "files_to", value);
     Ok(draft.into_plan(Answer::done(format!("files_to is {value}")))?)
+}
+
+/// Plans ALTER SYSTEM ADOPT FILES. See [`file_copies::Inherited`].
+pub(super) fn adopt(context: &Context<'_>) -> Result<Plan> {
+    context.require(Role::Dba, "ALTER SYSTEM")?;
+    let (key, mut draft) = (catalog::COUNTER_ADOPTED_FILES, Draft::default());
+    draft.put(catalog::counter(key), 1_u64.to_be_bytes().to_vec());
+    draft.audit_object(&context.session, "ALTER SYSTEM", "files", "adopted");
+    Ok(draft.into_plan(Answer::done("The cluster owns all its files in the bucket"))?)
 }
 
 /// The error does not repeat the URL, which may contain a secret.

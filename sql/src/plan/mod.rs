@@ -252,6 +252,7 @@ impl Planner {
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
             Statement::SetSessionDefault(default) => session_defaults::set(context, *default),
             Statement::SetFilesTo(url) => files_to::set(context, url.as_deref()),
+            Statement::AdoptFiles => files_to::adopt(context),
             Statement::SetUserLogBytes(max) => accounts::user_bytes::set_log_limit(context, *max),
             Statement::SetUserMaxBytes(bytes) => accounts::user_bytes::set_default(context, *bytes),
             Statement::DropGroup(drop) => groups::drop(context, drop),

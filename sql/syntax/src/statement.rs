@@ -276,6 +276,8 @@ pub enum Statement {
     SetUserLogBytes(Option<u64>),
     /// ALTER SYSTEM SET files_to, or RESET for `None`.
     SetFilesTo(Option<String>),
+    /// ALTER SYSTEM ADOPT FILES.
+    AdoptFiles,
     /// BEGIN.
     Begin(TransactionModes),
     /// COMMIT.

@@ -23,6 +23,8 @@ pub const COUNTER_JOB: &str = "job";
 /// The counter with the last [founding](super::meta::foundings) after which the leader has searched
 /// for lost files.
 pub const COUNTER_SEARCHED_FILES: &str = "searched_files";
+/// The counter that ALTER SYSTEM ADOPT FILES writes. Only its version matters.
+pub const COUNTER_ADOPTED_FILES: &str = "adopted_files";
 
 /// The key of the counter that stores this [`UploadPeriod`]. Two consecutive periods are open at
 /// any time, so there is one counter for even periods and one for odd periods. A period ends when a

@@ -1,5 +1,5 @@
 //! A backup holds the bytes of the files in a bucket. A restore leaves the objects alone, and a
-//! recovered cluster keeps them.
+//! recovered cluster keeps them until it adopts them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,6 +9,8 @@ use cluster_tests::{Cluster, chunks, sound, wait};
 
 use super::fixture::{FILE_BYTES, Fixture, RESET, SWEEP, UNDELETED, WAIT_MAX, upload_as};
 use crate::statements::files::{cell, download, path};
+
+const ADOPT: &str = "ALTER SYSTEM ADOPT FILES";
 
 /// Returns the uncompressed size of the parts of all backups, in whole files.
 fn files_in(directory: &Path) -> usize {
@@ -167,15 +169,29 @@ async fn a_recovery_from_a_node_that_has_missed_a_move_keeps_the_files() {
 }
 
 #[tokio::test]
-async fn a_recovered_cluster_keeps_the_objects() {
-    let mut it = Fixture::start(2, 0).await;
+async fn a_recovered_cluster_deletes_inherited_objects_only_after_it_adopts_them() {
+    let mut it = Fixture::start(1, 0).await;
     let objects = it.fill(0..3).await;
     recover_from_last(&mut it).await;
     assert!(it.has_location().await);
-    it.upload(3..4).await;
+    it.root.ok("DELETE FROM d.t WHERE id = 0").await;
+    wait::until("the doctor names the statement", WAIT_MAX, async || {
+        let notes = it.until_doctor_exits(0).await;
+        notes.contains(ADOPT).then_some(())
+    })
+    .await;
+    // The cluster deletes its own objects, and passes the inherited one on its way.
+    let ann = it.root.create("ann", "user").await;
+    upload_as(&ann, 0..1).await;
     it.until_moved(0).await;
-    it.assert_served(0..4).await;
-    assert!(it.until_objects("a", 4).await.is_superset(&objects));
+    it.until_objects("a", 4).await;
+    ann.refused(ADOPT, 403, "PERMISSION_DENIED").await;
+    it.root.ok("DROP USER ann PURGE").await;
+    assert_eq!(it.until_objects("a", 3).await, objects);
+
+    it.root.ok(ADOPT).await;
+    it.until_objects("a", 2).await;
+    it.assert_served(1..3).await;
     sound::assert_sound(&it.cluster).await;
 }
 

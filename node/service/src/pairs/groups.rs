@@ -63,7 +63,7 @@ groups! {
         Policies: ChangePolicy;
         Triggers: CreateFunction, DropFunction, CreateTrigger, DropTrigger;
         Settings: ChangeAllowList, SetSessionDefault, SetUserMaxBytes, SetUserLogBytes;
-        Files: SetFilesTo;
+        Files: SetFilesTo, AdoptFiles;
         Topics: CreateTopic, DropTopic, SetRetention, SetMessageLimit;
         Sources: AddSource, DropSource;
         Schedules: ChangeSchedule;

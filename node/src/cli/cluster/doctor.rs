@@ -25,6 +25,7 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
     );
     notes.extend(diagnosed);
     notes.extend(status.members.iter().flat_map(waiting_files));
+    notes.extend(status.members.iter().filter_map(unadopted_files));
     notes.extend(status.members.iter().filter_map(unknown_objects));
     let mut found = findings(&status, &running);
     // Without a leader no node is ready, and waiting does not help.
@@ -56,6 +57,15 @@ fn waiting_files(member: &Member) -> impl Iterator<Item = String> {
     ];
     let counts = counts.into_iter();
     counts.filter_map(|(count, what)| Some(format!("{} files wait to {what} the bucket", count?)))
+}
+
+/// Only the operator knows whether the old cluster still runs.
+fn unadopted_files(member: &Member) -> Option<String> {
+    Some(format!(
+        "{} of the files that wait to be deleted are from before a recovery, and stay; if the old \
+         cluster will never run again, run ALTER SYSTEM ADOPT FILES",
+        member.unadopted_files?
+    ))
 }
 
 /// Only the operator knows whether another cluster needs these objects.

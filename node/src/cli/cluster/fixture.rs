@@ -41,6 +41,7 @@ pub fn voter(node_id: u64) -> Member {
         bucket_failure: None,
         waiting_files: None,
         undeleted_files: None,
+        unadopted_files: None,
         unknown_objects: None,
         lost_files: None,
         no_background_work: None,

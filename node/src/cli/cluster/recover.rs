@@ -87,12 +87,18 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
     node.force_new_cluster(cluster).await.map_err(unusable)?;
     writeln!(
         std::io::stdout(),
-        "node {} is the only member of the new cluster {}. Start it as before, and with \
-         --no-background-work if the old cluster still runs. Then start the others with empty \
-         data directories and with --join and its RPC address.",
+        "node {} is the only member of the new cluster {}. Start it as before. Then start the \
+         others with empty data directories and with --join and its RPC address.",
         new.node_id,
         new.cluster_id
     )?;
+    if !files_to.places.is_empty() {
+        writeln!(
+            std::io::stdout(),
+            "The new cluster deletes none of the old cluster's objects in the bucket. If the old \
+             cluster will never run again, allow that with `ALTER SYSTEM ADOPT FILES`."
+        )?;
+    }
     Ok(())
 }
 

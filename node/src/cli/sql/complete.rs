@@ -16,6 +16,7 @@ const KEYWORDS: &[&str] = &[
     "ADD COLUMN",
     "ADD CONSTRAINT",
     "ADD SOURCE",
+    "ADOPT FILES",
     "ALTER DEFAULT PRIVILEGES",
     "ALTER DOMAIN",
     "ALTER INDEX",

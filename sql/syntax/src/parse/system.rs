@@ -12,6 +12,10 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if let Some(mode) = change(tokens, "user_statements", super::allow_list::mode)? {
         return Ok(Statement::ChangeAllowList(ChangeAllowList::Set(mode)));
     }
+    if tokens.take_words(&["ADOPT"]) {
+        tokens.expect_words(&["FILES"])?;
+        return Ok(Statement::AdoptFiles);
+    }
     let url = |tokens: &mut Tokens<'_>| tokens.string("a URL in quotes").map(Some);
     if let Some(url) = change(tokens, "files_to", url)? {
         return Ok(Statement::SetFilesTo(url));

@@ -95,7 +95,7 @@ impl Statement {
             | DefineGroup(_) | ResetGroup(_) | DropGroup(_) | Comment(_) | ChangePolicy(_)
             | CreateFunction(_) | DropFunction(_) | CreateTrigger(_) | DropTrigger(_)
             | SetConstraints(_) | SetSessionDefault(_) | SetUserMaxBytes(_)
-            | SetUserLogBytes(_) | SetFilesTo(_) | CancelTask(_) => Class::Write,
+            | SetUserLogBytes(_) | SetFilesTo(_) | AdoptFiles | CancelTask(_) => Class::Write,
         }
     }
 

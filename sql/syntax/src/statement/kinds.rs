@@ -131,6 +131,7 @@ impl Statement {
             Statement::SetSessionDefault(_)
             | Statement::SetUserMaxBytes(_)
             | Statement::SetFilesTo(_)
+            | Statement::AdoptFiles
             | Statement::SetUserLogBytes(_) => "ALTER SYSTEM",
             Statement::Begin(_) => "BEGIN",
             Statement::Commit | Statement::Chain { commits: true } => "COMMIT",

@@ -1,6 +1,6 @@
 //! Deletes the objects that no file and no running backup needs. Their names are never used again,
 //! so a former leader that still deletes them does no harm. Objects whose names the log has not
-//! recorded are only reported.
+//! recorded are only reported, and inherited ones wait for ALTER SYSTEM ADOPT FILES.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use storage::check::{under, versioned, violation};
-use storage::file_copies::{self as copies, Deleted, FileCopy, Garbage, WALKED};
+use storage::file_copies::{self as copies, Deleted, FileCopy, Garbage, Inherited, WALKED};
 use storage::keys::{Kind, catalog as keys, meta};
 use storage::{Direction, KeyRange, Read, Result, Scan};
 use types::command::{Envelope, Expectation};
@@ -185,6 +185,7 @@ pub(super) struct Unheld {
 /// Returns the next garbage that nobody needs.
 pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: Unheld) -> Result<Page<Garbage>> {
     let (mut page, mut records) = (Page::new(state)?, scan(state, Kind::FileGarbage, from));
+    let inherited = Inherited::of(state)?;
     for pair in records.by_ref().take(BUCKET_STEP_FILES) {
         let (key, stored) = pair?;
         let garbage = Garbage::of(&key, &stored)?;
@@ -192,12 +193,23 @@ pub(super) fn garbage(state: &dyn Read, from: Vec<u8>, until: Unheld) -> Result<
             Some(_) => until.moved,
             None => until.removed,
         };
-        if garbage.version.index <= last {
+        if garbage.version.index <= last && !inherited.contains(garbage.copy) {
             page.items.push(garbage);
         }
     }
     page.next = records.next().transpose()?.map(|(key, _)| key);
     Ok(page)
+}
+
+/// Returns the number of copies that are garbage, and of those among them that are [`Inherited`].
+pub(super) fn count_garbage(state: &dyn Read) -> Result<(u64, u64)> {
+    let (inherited, mut all, mut kept) = (Inherited::of(state)?, 0, 0);
+    for pair in under(state, &Kind::FileGarbage.prefix()) {
+        let (key, stored) = pair?;
+        all += 1;
+        kept += u64::from(inherited.contains(Garbage::of(&key, &stored)?.copy));
+    }
+    Ok((all, kept))
 }
 
 /// Records that garbage was deleted at `now`, unless it was listed again meanwhile.
@@ -225,11 +237,12 @@ pub(super) fn due_again(state: &dyn Read, from: Vec<u8>, now: WallTimeUs) -> Res
         ..KeyRange::prefix(&keys::deleted_copy(&[]))
     };
     let (mut page, mut records) = (Page::new(state)?, state.scan(&range, Direction::Forward));
+    let inherited = Inherited::of(state)?;
     for pair in records.by_ref().take(BUCKET_STEP_FILES) {
         let (key, stored) = pair?;
         let Deleted { garbage, at } = Deleted::of(&key, &stored)?;
         // A clock that was far ahead must not keep a record for years.
-        if now.abs_diff(at) / 1_000 >= BUCKET_DELETE_AGAIN_MS {
+        if now.abs_diff(at) / 1_000 >= BUCKET_DELETE_AGAIN_MS && !inherited.contains(garbage.copy) {
             page.items.push(garbage);
         }
     }
@@ -258,12 +271,15 @@ pub(super) struct Strays {
 
 /// Compares the names of some objects of a place with the records.
 pub(super) fn strays(state: &dyn Read, place: PlaceNumber, names: Vec<String>) -> Result<Strays> {
-    let mut strays = Strays::default();
+    let (mut strays, inherited) = (Strays::default(), Inherited::of(state)?);
     for name in names {
         match copy_of(place, &name) {
             Some(copy) if copies::is_live(state, copy)? => {}
             Some(copy) if state.get(&copy.garbage_key())?.is_some() => {}
-            Some(copy) if state.get(&copy.deleted_key())?.is_some() => strays.late.push(name),
+            Some(copy) if state.get(&copy.deleted_key())?.is_some() => {
+                let is_own = !inherited.contains(copy);
+                strays.late.extend(is_own.then_some(name));
+            }
             None if name == SIGN || name.starts_with(PROBE_PREFIX) => {}
             _ => strays.unknown.push(name),
         }

@@ -107,14 +107,18 @@ impl FileService {
 
     async fn count(&self, is_leader: bool) -> types::Result<()> {
         let state = self.consensus.local_view().state;
-        let count = move |kind: Kind| match is_leader {
-            true => under(&*state, &kind.prefix()).try_fold(0_u64, |sum, of| of.map(|_| sum + 1)),
-            false => Ok(0),
+        let count = move || {
+            if !is_leader {
+                return Ok((0, (0, 0)));
+            }
+            let mut moves = under(&*state, &Kind::FileMove.prefix());
+            let moves = moves.try_fold(0_u64, |sum, of| of.map(|_| sum + 1))?;
+            Ok((moves, steps::count_garbage(&*state)?))
         };
-        let both = move || Ok((count(Kind::FileMove)?, count(Kind::FileGarbage)?));
-        let (counts, report) = (self.consensus.blocking(both).await?, &self.settings.report);
-        report.send_modify(|report| {
-            (report.waiting_files, report.undeleted_files) = counts;
+        let (moves, garbage) = self.consensus.blocking(count).await?;
+        self.settings.report.send_modify(|report| {
+            report.waiting_files = moves;
+            (report.undeleted_files, report.unadopted_files) = garbage;
             if !is_leader {
                 report.unknown_objects = None;
             }

@@ -312,6 +312,32 @@ fn all_files_are_searched_once_after_each_founding() {
     }
 }
 
+#[test]
+fn inherited_objects_stay_until_an_adoption_after_the_last_founding() {
+    let moved_twice = [A, UPLOAD, "finish", B, "walk", "finish", "delete", "purge"];
+    let mut database = after(&moved_twice);
+    let later = database.now() + 48 * 3_600_000_000;
+    let due = |state: &dyn Read| steps::due_again(state, catalog::deleted_copy(&[]), later);
+    let late = object(due(&*database.state()).unwrap().items[0].copy, 0);
+    // Each of the three ways to delete an object.
+    let deletes = |database: &Database, founding: u64| {
+        let mut state = Batch::new(database.state());
+        state.put(meta::foundings(), founding.to_be_bytes().to_vec());
+        let strays = steps::strays(&state, 1, vec![late.clone()]).unwrap();
+        [
+            delete(&state, later).is_some(),
+            !due(&state).unwrap().items.is_empty(),
+            !strays.late.is_empty(),
+        ]
+    };
+    let founding = database.index;
+    assert_eq!(deletes(&database, 1), [true; 3]);
+    assert_eq!(deletes(&database, founding), [false; 3]);
+    run(&mut database, &["ALTER SYSTEM ADOPT FILES"]);
+    assert_eq!(deletes(&database, founding), [true; 3]);
+    assert_eq!(deletes(&database, database.index + 1), [false; 3]);
+}
+
 fn toggle_lost(database: &Database) -> Envelope {
     let found = steps::suspect(&*database.state(), FILE);
     found.unwrap().unwrap().toggle

@@ -1,10 +1,10 @@
 //! Creates the SQL statements that restore single tables, or a namespace, of a backup in a running
 //! cluster, under other names.
 //!
-//! The new tables have the columns, constraints, indexes, sequences, types, policies and grants of
-//! the original ones. With a whole namespace, its views and topics are created too. The statements
-//! change no existing object. The new objects refer only to each other, except that views and
-//! policies can read existing tables, and triggers can execute existing functions.
+//! The new tables have the columns, constraints, indexes, sequences, types and policies of the
+//! original ones, but no grants. With a whole namespace, its views and topics are created too. The
+//! statements change no existing object. The new objects refer only to each other, except that
+//! views and policies can read existing tables, and triggers can execute existing functions.
 //!
 //! `objects.rs` finds the objects and their new names. The other files create the statements:
 //! `schema.rs`, then `foreign_keys.rs`, then `policies.rs`, `triggers.rs` and `additions.rs`.

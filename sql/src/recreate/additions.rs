@@ -1,5 +1,4 @@
-//! Creates the statements for views, the sources, limits and schedules of topics, comments and
-//! grants.
+//! Creates the statements for views, the sources, limits and schedules of topics, and comments.
 
 use sql_catalog::cron::schedule_in;
 use sql_catalog::failure::Result;
@@ -8,10 +7,9 @@ use sql_query::definitions::names::{FullName, identifier, identifiers, literal};
 use sql_query::definitions::{texts, views};
 use storage::check::under;
 use storage::keys::cron::definitions;
-use types::grant::{Grant, GrantObject, Grantee};
 use types::schema::{Check, CheckOption, Table};
 
-use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
+use super::objects::{NewTable, NewTopic, Objects};
 use crate::plan::may_lapse;
 
 /// An object that the new tables do not need. Its statement can fail, because the object may depend
@@ -52,7 +50,6 @@ impl Objects<'_> {
         for view in &self.views {
             additions.extend(comments(&view.original, &view.name));
         }
-        additions.extend(self.grants()?);
         Ok(additions)
     }
 
@@ -148,70 +145,6 @@ impl Objects<'_> {
             Some((_, name)) => name.clone(),
             None => FullName::new(&table.namespace, &table.name),
         }
-    }
-
-    // ---- Grants -------------------------------------------------------------------------------
-
-    fn grants(&self) -> Result<Vec<Addition>> {
-        let mut grants = Vec::new();
-        if let Some(NewNamespace { original, name }) = &self.namespace {
-            let what = format!("namespace {}", original.name);
-            let new = format!("NAMESPACE {}", identifier(name));
-            self.grants_on(
-                GrantObject::Namespace(original.id),
-                &what,
-                &new,
-                &mut grants,
-            )?;
-        }
-        for NewTable { original, name } in &self.tables {
-            let what = format!("table {}", original.qualified_name());
-            let new = format!("TABLE {name}");
-            self.grants_on(GrantObject::Table(original.id), &what, &new, &mut grants)?;
-        }
-        for NewTopic { original, name } in &self.topics {
-            let what = format!("topic {}", original.qualified_name());
-            let new = format!("TOPIC {name}");
-            self.grants_on(GrantObject::Topic(original.id), &what, &new, &mut grants)?;
-        }
-        Ok(grants)
-    }
-
-    /// Adds the grants on an original object. `what` describes this object, and `new` is the new
-    /// object in the syntax of GRANT.
-    fn grants_on(
-        &self,
-        object: GrantObject,
-        what: &str,
-        new: &str,
-        grants: &mut Vec<Addition>,
-    ) -> Result<()> {
-        for found in self.catalog.grants_on(self.read, object)? {
-            let Grant {
-                grantee,
-                privileges,
-                ..
-            } = &*found.record;
-            if privileges.is_empty() {
-                continue;
-            }
-            let privileges: Vec<&str> = privileges.iter().map(|of| of.as_str()).collect();
-            let privileges = privileges.join(", ");
-            let (who, grantee) = match grantee {
-                Grantee::User(name) => {
-                    (format!("user {name}"), format!("USER {}", identifier(name)))
-                }
-                Grantee::Role(role) => {
-                    let role = role.as_str();
-                    (format!("role {role}"), format!("ROLE {role}"))
-                }
-            };
-            grants.push(Addition {
-                what: format!("grant of {privileges} on {what} to {who}"),
-                statement: format!("GRANT {privileges} ON {new} TO {grantee}"),
-            });
-        }
-        Ok(())
     }
 }
 

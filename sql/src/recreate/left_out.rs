@@ -30,6 +30,7 @@ impl Objects<'_> {
         for topic in &self.topics {
             self.left_out_of_topic(&topic.original, &mut left_out)?;
         }
+        left_out.extend(self.left_out_rights()?);
         Ok(left_out)
     }
 

@@ -2,6 +2,9 @@
 //!
 //! A new table has row security before it has rows, and only permissive policies open it. So each
 //! of those waits for the policies without which it would admit more rows than the original.
+//!
+//! A topic without a policy lets users signal their own jobs. A policy of a topic is therefore
+//! never left out. If it cannot be created, it is replaced by one that admits nobody.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,6 +30,9 @@ pub struct NewPolicy {
     pub statement: String,
     /// The positions of earlier statements in the list. This one may only run if they succeeded.
     pub needs: Range<usize>,
+    /// For a topic, the statements that create the policy with `USING (false)` instead. The first
+    /// one has the original users, and the second one, which names no other object, has all users.
+    pub substitutes: Vec<String>,
 }
 
 impl Objects<'_> {
@@ -58,11 +64,13 @@ impl Objects<'_> {
                 original: Arc::new(as_table(&topic.original)),
                 name: topic.name.clone(),
             };
-            let all = own.original.policies.iter();
-            let waits = all.clone().any(|of| self.needs_hidden_rows(&own, of));
-            let all = all.map(|policy| self.policy(&own, policy, 0..0));
-            let needs = if waits { of_tables.clone() } else { 0..0 };
-            policies.extend(together(all.collect::<Result<_>>()?, needs));
+            let mut all: Vec<&Policy> = own.original.policies.iter().collect();
+            all.sort_by_key(|policy| !policy.is_restrictive);
+            for policy in all {
+                let waits = self.needs_hidden_rows(&own, policy);
+                let needs = if waits { of_tables.clone() } else { 0..0 };
+                policies.push(self.policy(&own, policy, needs)?);
+            }
         }
         Ok(policies)
     }
@@ -100,18 +108,19 @@ impl Objects<'_> {
             true => "RESTRICTIVE",
             false => "PERMISSIVE",
         };
-        let mut statement = format!(
-            "CREATE POLICY {} ON {}{} AS {kind} FOR {} TO {}",
+        let is_on_topic = own.original.id == NO_TABLE;
+        let head = format!(
+            "CREATE POLICY {} ON {}{} AS {kind} FOR {}",
             identifier(&policy.name),
-            if own.original.id == NO_TABLE {
-                "TOPIC "
-            } else {
-                ""
-            },
+            if is_on_topic { "TOPIC " } else { "" },
             own.name,
             command_of(&own.original, policy),
-            Vec::from_iter(grantees).join(", ")
         );
+        let mut statement = format!("{head} TO {}", Vec::from_iter(grantees).join(", "));
+        let substitutes = [&statement, &head].into_iter().filter(|_| is_on_topic);
+        let substitutes = substitutes
+            .map(|start| format!("{start} USING (false)"))
+            .collect();
         for (clause, condition) in [("USING", &policy.using), ("WITH CHECK", &policy.check)] {
             if let Some(condition) = condition {
                 let condition = naming.condition(own.original.id, condition)?;
@@ -123,6 +132,7 @@ impl Objects<'_> {
             what: format!("policy {name} on {} {table}", kind_of(&own.original)),
             statement,
             needs,
+            substitutes,
         })
     }
 }
@@ -135,6 +145,7 @@ fn together(all: Vec<NewPolicy>, needs: Range<usize>) -> Option<NewPolicy> {
         what: what.join(", "),
         statement: format!("BEGIN; {}; COMMIT", statements.join("; ")),
         needs,
+        substitutes: Vec::new(),
     })
 }
 

@@ -15,6 +15,7 @@ use types::sequence::Sequence;
 use types::user_type::{Attribute, UserType};
 use types::value::Value;
 
+use super::access::level_of_copy;
 use super::left_out::is_restored;
 use super::objects::{NewTable, Objects};
 use crate::plan::may_lapse;
@@ -137,7 +138,7 @@ impl Objects<'_> {
         elements.extend(self.immediate_foreign_keys(new));
         let mut options = Vec::new();
         if !table.kind.has_owner() {
-            let level = access_level(self.access(table)?);
+            let level = access_level(level_of_copy(table));
             options.push(format!("ACCESS_LEVEL = '{level}'"));
         }
         if let Some(seconds) = table.ttl_seconds {

@@ -186,8 +186,13 @@ async fn restored_tables_keep_their_policies_or_stay_closed() {
         ["--namespace", "desk", "--as", "past"],
     ] {
         let (code, said) = restore(&cluster, &backup, what).await;
-        assert!(code == Some(0) && !said.contains("not restored"), "{said}");
+        assert!(code == Some(0) && !said.contains("policy"), "{said}");
     }
+    for table in ["desk.old", "past.messages"] {
+        assert_refused(&ann, &format!("SELECT id FROM {table}"), "permission").await;
+    }
+    root.ok("GRANT SELECT ON desk.old TO ann; GRANT SELECT ON NAMESPACE past TO ann")
+        .await;
     // The table reads the existing members, and the namespace its own.
     assert_eq!(ids(&ann, "desk.old").await, json!([[3]]));
     assert_eq!(ids(&ann, "past.messages").await, json!([[1]]));
@@ -202,9 +207,47 @@ async fn restored_tables_keep_their_policies_or_stay_closed() {
         let reported = format!("not restored: policy {policy} on table desk.");
         assert!(said.contains(&reported), "{said}");
     }
+    root.ok("GRANT SELECT ON NAMESPACE past TO ann").await;
     assert_eq!(ids(&root, "past.messages").await, json!([[1], [2], [3]]));
     assert_eq!(ids(&ann, "past.messages").await, json!([]));
     assert_eq!(ids(&ann, "past.pins").await, json!([]));
+}
+
+#[tokio::test]
+async fn a_policy_of_a_topic_that_cannot_be_restored_admits_nobody() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let ann = root.create("ann", "user").await;
+    root.ok(
+        "CREATE NAMESPACE staff; CREATE TABLE staff.bosses (who TEXT PRIMARY KEY);
+         CREATE NAMESPACE desk; CREATE TABLE desk.asks (id INT PRIMARY KEY);
+         CREATE TOPIC desk.jobs; ALTER TOPIC desk.jobs ADD SOURCE desk.asks ON INSERT;
+         CREATE USER bob;
+         CREATE POLICY approves ON TOPIC desk.jobs FOR SIGNAL
+             USING (current_user IN (SELECT who FROM staff.bosses));
+         CREATE POLICY sees ON TOPIC desk.jobs FOR SELECT TO bob USING (true);
+         CREATE POLICY stops ON TOPIC desk.jobs FOR CANCEL USING (key = '1')",
+    )
+    .await;
+    let backup = backup(&cluster).await;
+    root.ok("DROP NAMESPACE desk CASCADE; DROP NAMESPACE staff CASCADE; DROP USER bob")
+        .await;
+    let (code, said) = restore(&cluster, &backup, ["--namespace", "desk", "--as", "desk"]).await;
+    assert_eq!(code, Some(0), "{said}");
+    assert_eq!(
+        said.matches("it now has USING (false)").count(),
+        2,
+        "{said}"
+    );
+
+    root.ok("CREATE CONSUMER GROUP 'agent' ON desk.jobs
+             WITH (ordered_by_key = true, user_signals = true);
+         GRANT INSERT ON desk.asks TO ann")
+        .await;
+    ann.ok("INSERT INTO desk.asks VALUES (1)").await;
+    let approve = "SIGNAL desk.jobs KEY '1' NAME 'approved'";
+    assert_eq!(ann.cells(approve).await, json!([["0"]]));
+    assert_eq!(ann.cells("CANCEL desk.jobs KEY '1'").await, json!([["1"]]));
 }
 
 #[tokio::test]

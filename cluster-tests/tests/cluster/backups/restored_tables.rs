@@ -133,8 +133,7 @@ async fn a_namespace_returns_with_everything_in_it() {
         "CREATE TOPIC shop.events PARTITIONS 1",
         "ALTER TOPIC shop.events ADD SOURCE shop.parts ON INSERT",
         "CREATE USER ann WITH PASSWORD 'password'",
-        "CREATE USER gone WITH PASSWORD 'password'",
-        "GRANT SELECT ON shop.parts TO ann, gone",
+        "GRANT SELECT ON shop.parts TO ann",
     ] {
         root.ok(statement).await;
     }
@@ -151,20 +150,19 @@ async fn a_namespace_returns_with_everything_in_it() {
         .await;
     }
     let backup = backup(&cluster).await;
-    root.ok("DROP USER gone").await;
     let what = ["--namespace", "shop", "--as", "shop_old"];
     let (code, said) = restore(&cluster, &backup, what).await;
     assert_eq!(code, Some(0), "{said}");
     for left_out in [
         "not restored: messages and consumer groups of topic shop.events: ",
-        "not restored: grant of SELECT on table shop.parts to user gone: role \"gone\"",
+        "not restored: grants and public access: ",
     ] {
         assert!(said.contains(left_out), "{said}");
     }
     assert_eq!(said.matches("not restored").count(), 2, "{said}");
     let grants = "SELECT grantee, privilege FROM system.grants
                   WHERE object_name = 'shop_old.parts'";
-    assert_eq!(root.cells(grants).await, json!([["ann", "SELECT"]]));
+    assert_eq!(root.cells(grants).await, json!([]));
     let has_all = format!("SELECT count(*) = {ROWS} FROM shop_old.part_ids");
     assert_eq!(root.cells(&has_all).await, json!([[true]]));
     // The restored rows send no messages, but later ones do.

@@ -161,10 +161,23 @@ async fn create_policies(
         };
         if let Some(reason) = reason {
             failed.push(at);
-            refused.push(format!("{}: {reason}", policy.what));
+            let instead = substitute(writer, policy).await?;
+            refused.push(format!("{}: {reason}{instead}", policy.what));
         }
     }
     Ok(refused)
+}
+
+/// Creates the substitute of a policy, if it has one. Returns the words that say so.
+async fn substitute(writer: &mut Writer<'_>, policy: &NewPolicy) -> Result<&'static str, CliError> {
+    let [for_its_users, for_all] = &policy.substitutes[..] else {
+        return Ok("");
+    };
+    if writer.try_execute(for_its_users).await?.is_none() {
+        return Ok("; it now has USING (false)");
+    }
+    writer.execute(&SqlRequest::new(for_all)).await?;
+    Ok("; it now has USING (false), for all users")
 }
 
 /// Adds a foreign key. A background job checks the rows of a large table, which can take longer

@@ -150,22 +150,29 @@ fn a_namespace_is_created_again_with_all_its_properties() {
 }
 
 #[test]
-fn tables_of_a_closed_namespace_stay_closed() {
+fn copies_are_closed_to_users() {
     let database = Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE USER alice WITH PASSWORD 'password' ROLE 'user'",
-        "CREATE TABLE t (id INT PRIMARY KEY)",
-        "REVOKE USAGE ON SCHEMA demo FROM PUBLIC",
-        "ALTER DEFAULT PRIVILEGES IN SCHEMA demo REVOKE SELECT ON TABLES FROM PUBLIC",
+        "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC",
+        "CREATE TABLE t (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'PUBLIC')",
+        "CREATE TABLE secret (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
+        "CREATE TOPIC e; GRANT CONSUME ON TOPIC e TO alice; GRANT ALL ON t, secret TO alice",
+        "GRANT SELECT ON NAMESPACE demo TO alice",
     ]);
-    let reads = |name| (database.plan_or_read("alice", &format!("SELECT * FROM {name}"))).is_ok();
     create(&database, &namespace("demo", "copied"));
-    create(&database, &table("t", "alone"));
+    let alone = Selection::Table {
+        from: FullName::new("demo", "t"),
+        to: FullName::new("copied", "alone"),
+    };
+    create(&database, &alone);
     database.ok("root", "CREATE TABLE copied.later (id INT)");
-    assert!(!reads("copied.t"));
-    database.ok("root", "GRANT USAGE ON SCHEMA demo, copied TO PUBLIC");
-    let names = ["copied.t", "copied.later", "demo.alone"];
-    assert_eq!(names.map(reads), [true, false, false]);
+    let levels = "SELECT table_name, access_level FROM system.tables
+                  WHERE namespace_id = 'copied' ORDER BY 1";
+    let expected = ["alone|PRIVATE", "later|PRIVATE", "secret|DBA", "t|PRIVATE"];
+    assert_eq!(database.texts("root", levels), expected);
+    let grants = "SELECT grantee FROM system.grants WHERE object_name LIKE 'copied%'";
+    assert_eq!(database.texts("root", grants), [""; 0]);
 }
 
 /// Objects that depend on the tables of [`SCHEMA`].
@@ -191,7 +198,7 @@ const DEPENDENTS: &str = "
     GRANT SELECT ON NAMESPACE demo TO PUBLIC";
 
 #[test]
-fn a_namespace_is_created_again_with_its_views_topics_and_grants() {
+fn a_namespace_is_created_again_with_its_views_and_topics() {
     let database = database();
     database.ok("root", DEPENDENTS);
     let new = create(&database, &namespace("demo", "Copy"));
@@ -202,6 +209,8 @@ fn a_namespace_is_created_again_with_its_views_topics_and_grants() {
              with it",
             "source other.unrelated of topic demo.changes: the table is not restored with it",
             "messages and consumer groups of topic demo.changes: the new topic is empty",
+            "grants and public access: they may have been revoked since the backup, so GRANT what \
+             users need",
         ]
     );
     let statements = |from| {
@@ -222,22 +231,18 @@ fn a_namespace_is_created_again_with_its_views_topics_and_grants() {
     assert_eq!(database.texts("root", codes), ["new|0"]);
     assert_eq!(database.texts("root", "SELECT c FROM codes").len(), 3);
     let notes = "SELECT note FROM \"Copy\".moods";
-    assert_eq!(database.texts("ann", notes), ["it's new"]);
+    assert_eq!(database.texts("root", notes), ["it's new"]);
 }
 
 #[test]
-fn a_single_table_keeps_its_comments_and_grants() {
+fn a_single_table_keeps_its_comments() {
     let database = database();
     database.ok("root", DEPENDENTS);
     let new = create(&database, &table("pieces", "old"));
     let additions: Vec<&str> = new.additions.iter().map(|new| new.what.as_str()).collect();
     assert_eq!(
         additions,
-        [
-            "comment on demo.pieces",
-            "comment on demo.pieces.price",
-            "grant of SELECT, INSERT on table demo.pieces to user ann"
-        ]
+        ["comment on demo.pieces", "comment on demo.pieces.price",]
     );
     let sources = new
         .left_out
@@ -307,7 +312,8 @@ fn a_check_of_the_time_does_not_refuse_restored_rows() {
     let database = database();
     database.ok(
         "root",
-        "CREATE TABLE leases (until DATE CHECK (until > CURRENT_DATE))",
+        "CREATE TABLE leases (until DATE CHECK (until > CURRENT_DATE))
+         WITH (ACCESS_LEVEL = 'PRIVATE')",
     );
     // The second restore starts from the result of the first one.
     for (from, to) in [("leases", "once"), ("once", "twice")] {

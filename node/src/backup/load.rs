@@ -66,8 +66,8 @@ async fn newest(target: &Target, at: Option<PointInTime>) -> Result<Summary, Bac
     })?;
     let url = target.url();
     let mut before = "";
-    if let Some(at) = at {
-        backups.retain(|backup| backup.state.taken_at <= at.until());
+    if let Some(PointInTime::Time(time)) = at {
+        backups.retain(|backup| backup.state.taken_at <= time);
         before = " from before that time";
     }
     let mut newest = backups.into_iter();
@@ -78,7 +78,7 @@ async fn newest(target: &Target, at: Option<PointInTime>) -> Result<Summary, Bac
     if let Some(other) = newest.find(|other| cluster(other) != cluster(&chosen)) {
         return Err(BackupError::Usage(format!(
             "{url} has backups of several clusters, such as {} of cluster {} and {} of cluster {}; \
-             choose one with --backup ID",
+             choose one with --backup ID, and add `--at latest` for its archived log",
             chosen.id,
             cluster(&chosen),
             other.id,

@@ -121,8 +121,9 @@ fn check_end(
     if let Some(gap_end) = later.find(|after| *after > end) {
         let first = end + 1;
         return Err(BackupError::Failed(format!(
-            "{url}: the log entries {first} to {gap_end} are missing in the archive. Choose a time \
-             before {time}, or after the next backup"
+            "{url}: the log entries {first} to {gap_end} are missing in the archive. With --at, \
+             choose a time before {time}, or after the next backup. --backup ID alone restores a \
+             backup without the log"
         )));
     }
     match at {

@@ -343,22 +343,27 @@ async fn a_restore_reaches_any_time_in_the_archived_log() {
     follower.kill().await.unwrap();
     cluster.duet_ok(&["backup", "verify", &target]).await;
 
-    for (at, id) in [(time, 0), ("latest", 1)] {
+    // A restore uses the whole log, unless it names a time or only a backup.
+    let backup = files(&directory.join("backups")).remove(0);
+    let backup = backup.file_name().unwrap().to_str().unwrap();
+    let cases: [(&[&str], Value); 3] = [
+        (&["--at", time], json!([[0]])),
+        (&[], json!([[1]])),
+        (&["--backup", backup], json!([])),
+    ];
+    for (options, ids) in cases {
         let mut restored = Cluster::describe(1, &[]);
         let data_dir = restored.nodes()[0].data_dir().display().to_string();
         let restore = ["restore", "--from", &target, "--data-dir", &data_dir];
         let future = [&restore[..], &["--at", "2999-01-01T00:00:00Z"]].concat();
         refused(&restored, &future, 1, &["archived up to entry"]).await;
-        restored
-            .duet_ok(&[&restore[..], &["--at", at]].concat())
-            .await;
+        restored.duet_ok(&[&restore[..], options].concat()).await;
         restored.nodes_mut()[0].spawn(&[]);
         restored.nodes_mut()[0].ready().await;
         let root = restored.root().await;
-        let rows = root.rows("SELECT id FROM d.t").await;
-        assert_eq!(rows, [json!({"id": id})], "{at}");
-        if id == 0 {
-            let file = path("d.t", &cell(&root, "d.t", id).await);
+        assert_eq!(root.cells("SELECT id FROM d.t").await, ids, "{options:?}");
+        if ids == json!([[0]]) {
+            let file = path("d.t", &cell(&root, "d.t", 0).await);
             let file = download(&root, &restored.urls()[0], &file, &[]).await;
             assert_eq!((file.status, &file.content[..]), (200, &b"hello"[..]));
         }
@@ -376,7 +381,9 @@ async fn a_restore_reaches_any_time_in_the_archived_log() {
     let restored = cluster.directory().join("restored").display().to_string();
     let restore = ["restore", "--from", &target, "--data-dir", &restored];
     let at = [&restore[..], &["--at", time]].concat();
-    refused(&cluster, &at, 1, &["are missing in the archive"]).await;
+    for args in [&at[..], &restore] {
+        refused(&cluster, args, 1, &["are missing in the archive"]).await;
+    }
 }
 
 #[tokio::test]

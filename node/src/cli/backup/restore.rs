@@ -20,6 +20,7 @@ use tokio::task::block_in_place;
 
 use super::loaded::Origin;
 use super::{into, tables};
+use crate::backup::archive::Archive;
 use crate::backup::load::{choose, failed, load};
 use crate::backup::manifest::{Backup, Manifest};
 use crate::backup::replay::PointInTime;
@@ -62,7 +63,7 @@ pub struct RestoreArgs {
     )]
     new_name: Option<String>,
     /// Existing table, such as shop.orders, that gets those rows of --table which it lacks. They
-    /// send no messages, and its other rows stay as they are
+    /// send only the messages that were still scheduled, and its other rows stay as they are
     #[arg(
         long,
         value_name = "TABLE",
@@ -77,11 +78,12 @@ pub struct RestoreArgs {
     /// Also copy the rows of users who were dropped since. New users with their names can read them
     #[arg(long, conflicts_with = "data_dir")]
     dropped_users: bool,
-    /// Id of the backup, as shown by `duet backup list` [default: the newest one]
+    /// Id of the backup, as shown by `duet backup list`. Without --at, exactly this backup is
+    /// restored [default: the newest one]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// Restore the state at this time, such as 2026-04-18T12:00:00Z, or `latest`, with the log that
-    /// `duet backup --follow` has archived
+    /// `duet backup --follow` has archived [default: latest for a new cluster without --backup]
     #[arg(long, value_name = "TIME", value_parser = PointInTime::parse)]
     at: Option<PointInTime>,
     /// Key file of encrypted backups
@@ -152,13 +154,30 @@ pub async fn run(args: RestoreArgs) -> Result<(), CliError> {
             }
         }
         (None, Some(directory)) => {
-            let backup = choose(&target, args.backup, args.at).await?;
-            found_cluster(&target, backup, args.at, directory).await
+            // A table is restored to undo a mistake, which the end of the log contains. Only a new
+            // cluster therefore gets the log by default.
+            let latest = args.backup.is_none().then_some(PointInTime::Latest);
+            let at = args.at.or(latest);
+            let backup = choose(&target, args.backup, at).await?;
+            if at.is_none() {
+                note_later_entries(&target, &backup.manifest).await?;
+            }
+            found_cluster(&target, backup, at, directory).await
         }
         (None, None) => Err(CliError::Usage(
             "give --data-dir, --table or --namespace".into(),
         )),
     }
+}
+
+/// Tells the operator if the archived log continues after a backup.
+async fn note_later_entries(target: &Target, manifest: &Manifest) -> Result<(), CliError> {
+    let state = &manifest.state;
+    let archive = Archive::load(target).await?.of_cluster(&state.cluster_id);
+    if archive.next(state.log_index).is_some() {
+        eprintln!("duet: the archived log has later commits; add `--at latest` to restore them");
+    }
+    Ok(())
 }
 
 /// Makes the first node of a new cluster in an empty directory.
@@ -188,7 +207,7 @@ async fn found_cluster(
         io::stdout(),
         "restored backup {id} of cluster {} up to log index {log_index} ({}) as the new cluster \
          {cluster_id}. Start its first node with `duet serve --data-dir {}`, and others with empty \
-         data directories and --join. Users and passwords are those of the backup.",
+         data directories and --join. Users and passwords are those of the restored state.",
         manifest.state.cluster_id,
         in_units(manifest.bytes()),
         data_dir.display(),

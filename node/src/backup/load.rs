@@ -163,9 +163,20 @@ pub async fn load_tables(
         }
     }
     if matches!(selection, Selection::Namespace { .. }) {
-        load_limits_and_schedules(target, manifest, restore).await?;
+        let kinds = [Kind::MessageLimit, Kind::Cron];
+        load_kinds(target, manifest, restore, &kinds, &[]).await?;
     }
     let recreation = selected(restore, selection)?;
+    if let (Selection::Table { .. }, [table]) = (selection, &recreation.tables[..])
+        && is_scheduled(table)
+    {
+        let prefix = [
+            &Kind::Schedule.prefix()[..],
+            &table.original.id.to_be_bytes(),
+        ]
+        .concat();
+        load_kinds(target, manifest, restore, &[Kind::Schedule], &prefix).await?;
+    }
     let tables = recreation.tables.iter();
     let prefixes = tables.map(|table| rows::table_prefix(table.original.storage_id()));
     let prefixes: Vec<Vec<u8>> = prefixes.collect();
@@ -202,28 +213,39 @@ pub async fn load_tables(
     Ok(recreation)
 }
 
-/// Loads the definitions of topics whose keys come after the messages.
-async fn load_limits_and_schedules(
+/// Returns true if a table is a topic's source with DELIVER AT.
+pub fn is_scheduled(table: &NewTable) -> bool {
+    let mut routes = table.original.routes.iter();
+    routes.any(|route| route.deliver_at.is_some())
+}
+
+/// Loads those keys of some kinds that begin with `prefix`. The kinds are in ascending order.
+async fn load_kinds(
     target: &Target,
     manifest: &Manifest,
     restore: &Restore,
+    kinds: &[Kind],
+    prefix: &[u8],
 ) -> Result<(), BackupError> {
+    let (lowest, highest) = (kinds.first().copied(), kinds.last().copied());
     let parts = || parts_with(manifest, PartContent::State);
-    // Use a binary search, because the messages can be most of the backup.
+    // Use a binary search, because rows and messages are most of the backup.
     let (mut first, mut end) = (0, parts().count());
     while first < end {
         let middle = usize::midpoint(first, end);
         let mut one = contents(target, parts().skip(middle).take(1));
         match one.next().await.transpose()? {
-            Some((_, bytes)) if kind_of(&bytes) < Some(Kind::MessageLimit) => first = middle + 1,
+            Some((_, bytes)) if kind_of(&bytes) < lowest => first = middle + 1,
             _ => end = middle,
         }
     }
     let mut loaded = contents(target, parts().skip(first));
     while let Some((_, bytes)) = loaded.next().await.transpose()? {
         match kind_of(&bytes) {
-            Some(Kind::MessageLimit | Kind::Cron) => write(restore, &bytes)?,
-            Some(Kind::MessageCount) => {}
+            Some(kind) if kinds.contains(&kind) => {
+                write(restore, &only(&bytes, |key| key.starts_with(prefix))?)?;
+            }
+            kind if kind < highest => {}
             _ => break,
         }
     }

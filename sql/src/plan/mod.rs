@@ -68,6 +68,7 @@ pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput, job_answer};
 pub use self::jobs::left_times::LeftTimes;
 pub use self::messages::cron::Firing;
 pub use self::messages::due_messages::{DueMessages, DueSearch};
+pub use self::messages::restored::{BackupSchedule, ScheduledMessage};
 pub use self::messages::shown_jobs::ShownJobs;
 pub use self::messages::steps::CancelPoll;
 use self::messages::{groups, limits, publish, queues, redrive, routes, steps, topics};

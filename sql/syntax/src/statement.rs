@@ -315,6 +315,9 @@ pub struct Insert {
     pub without_messages: bool,
     /// True for WITHOUT MESSAGES OR TRIGGERS: triggers do not change these rows either.
     pub without_triggers: bool,
+    /// The text after WITHOUT MESSAGES OR TRIGGERS EXCEPT: the scheduled messages that the rows get
+    /// nevertheless, as JSON.
+    pub scheduled: Option<String>,
     /// The rows to insert.
     pub source: InsertSource,
     /// The ON CONFLICT clause.

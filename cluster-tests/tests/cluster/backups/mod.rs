@@ -4,5 +4,6 @@ mod backup;
 mod backup_faults;
 mod large_backups;
 mod restored_rows;
+mod restored_schedules;
 pub mod restored_tables;
 mod scheduled_backups;

@@ -209,8 +209,6 @@ async fn changed_columns_are_refused_and_renamed_ones_are_followed() {
              INSERT INTO s.t VALUES (1, 'A', 'B'); INSERT INTO s.twin VALUES (2, 'C', 'D');
              CREATE USER TABLE s.due (id INT PRIMARY KEY, due TIMESTAMPTZ);
              INSERT INTO s.due VALUES (1, '2100-01-01');
-             CREATE TOPIC s.q PARTITIONS 1;
-             ALTER TOPIC s.q ADD SOURCE s.due ON INSERT DELIVER AT (due);
              CREATE USER adm WITH PASSWORD 'password' ROLE 'dba'")
         .await;
     let backup = backup(&cluster).await;
@@ -251,7 +249,7 @@ async fn changed_columns_are_refused_and_renamed_ones_are_followed() {
         "--password",
         "password",
     ];
-    let parts = ["not scheduled again", "repeat the command as root"];
+    let parts = ["repeat the command as root"];
     assert_said(&restore(&cluster, &backup, as_dba).await, 1, &parts);
 }
 

@@ -1,12 +1,14 @@
 //! `duet restore --table … --into …`: inserts the rows of a backup that an existing table lacks.
 //!
 //! The primary key identifies a row. The command asks the cluster which keys exist, and inserts the
-//! other rows with `INSERT … WITHOUT MESSAGES`. It changes no existing row and keeps no state, so
-//! it can be repeated, and other clients can write meanwhile.
+//! other rows with `INSERT … WITHOUT MESSAGES`, which lists the messages that were still waiting
+//! for their DELIVER AT. The command changes no existing row and keeps no state, so it can be
+//! repeated, and other clients can write meanwhile.
 
 mod columns;
 mod existing;
 mod order;
+mod scheduled;
 mod sequences;
 
 use std::io::{self, Write};
@@ -27,9 +29,10 @@ use types::schema::Table;
 use self::columns::Mapping;
 use self::existing::Existing;
 use self::order::References;
+use self::scheduled::Scheduled;
 use super::loaded::{Loaded, Origin};
 use super::requests::{is_about_rows, query, refusal, repeat_after};
-use super::rows::{RowBatch, Writer, owner_of, parameter};
+use super::rows::{Part, RowBatch, Writer, owner_of, parameter};
 use crate::backup::load::failed;
 use crate::cli::error::CliError;
 use crate::cli::terminal::report;
@@ -69,17 +72,12 @@ pub async fn run(
     for note in &mapping.notes {
         report(format_args!("duet: {note}"));
     }
-    if table.schedules_messages {
-        eprintln!(
-            "duet: the table has a source with DELIVER AT, and the restored rows are not scheduled \
-             again; to schedule them, drop the source and add it WITH (backfill = true), with a \
-             WHERE that excludes finished rows"
-        );
-    }
+    let state = loaded.restore.state();
     let mut refill = Refill {
         client,
         writer,
-        state: loaded.restore.state(),
+        scheduled: Scheduled::open(&*state, backup, &table)?,
+        state,
         backup,
         mapping: &mapping,
         oldest_write: table.oldest_write,
@@ -99,6 +97,7 @@ pub async fn run(
 
     let (id, name, kept) = (&loaded.id, into.text(), refill.kept);
     let restored = refill.writer.finish();
+    refill.scheduled.report();
     if refill.expired > 0 {
         eprintln!(
             "duet: not restored: {} rows that have expired",
@@ -128,6 +127,7 @@ struct Refill<'a> {
     /// The table in that state.
     backup: &'a Table,
     mapping: &'a Mapping<'a>,
+    scheduled: Scheduled<'a>,
     /// See [`Existing::oldest_write`].
     oldest_write: Option<i64>,
     /// Rows to insert, in order. They wait so that small owners share a transaction.
@@ -185,6 +185,7 @@ impl Refill<'_> {
             } else if times.is_some_and(|(written, oldest)| written < oldest) {
                 self.expired += 1;
             } else {
+                self.scheduled.count_left_out(&*self.state, &row.key)?;
                 missing.push(row.key.clone());
             }
         }
@@ -255,7 +256,8 @@ impl Refill<'_> {
         let columns: Vec<usize> = self.mapping.inserted.iter().map(|(_, at)| *at).collect();
         let mut batch = RowBatch::default();
         for key in keys {
-            let row = self.writer.row(&columns, &self.stored(key)?)?;
+            let mut row = self.writer.row(&columns, &self.stored(key)?)?;
+            row.scheduled = self.scheduled.of_row(&*self.state, key)?;
             if !batch.has_room(&row) {
                 break;
             }
@@ -267,7 +269,7 @@ impl Refill<'_> {
     /// Inserts all rows of a batch or none. Returns the reason if the table refuses one of them.
     async fn send(&mut self, batch: RowBatch) -> Result<Option<String>, CliError> {
         let (client, mapping) = (self.client, self.mapping);
-        let statement = |owner: Option<&str>, rows: &[String]| mapping.insert(owner, rows);
+        let statement = |part: &Part| mapping.insert(part);
         let check = async || mapping.table.check_unchanged(client).await;
         let error = match self.writer.insert(batch, &statement, &check).await {
             Ok(skipped) => {
@@ -315,7 +317,7 @@ impl Refill<'_> {
 fn incomplete(error: &CliError) -> CliError {
     let state = refusal(error).and_then(|refusal| refusal.sqlstate.as_deref());
     let advice = match state == Some(SqlState::SyntaxError.as_str()) {
-        true => "a node is too old to insert rows without messages; upgrade all nodes, and",
+        true => "a node is too old to restore these rows; upgrade all nodes, and",
         false => "the restore is incomplete; to continue it,",
     };
     CliError::Transfer(format!("{error}\n{advice} {}", repeat_after(error)))

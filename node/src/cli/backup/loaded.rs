@@ -6,14 +6,14 @@ use std::os::unix::fs::PermissionsExt;
 
 use client::Client;
 use raft::restore::Restore;
-use sql::recreate::{Recreation, Selection};
+use sql::recreate::{NewTable, Recreation, Selection};
 use storage::chunks::ChunkStore;
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use super::dropped::DroppedUsers;
 use super::rows::Writer;
-use crate::backup::load::{choose, failed, load, load_tables, selected};
+use crate::backup::load::{choose, failed, is_scheduled, load, load_tables, selected};
 use crate::backup::replay::PointInTime;
 use crate::backup::target::Target;
 use crate::cli::error::CliError;
@@ -70,11 +70,9 @@ impl Loaded {
             }
         };
         let state = restore.state();
-        let has_owners = tables
-            .tables
-            .iter()
-            .any(|new| new.original.kind.has_owner());
-        let dropped = match has_owners && !origin.with_dropped_users {
+        // The scheduled messages of a SHARED table have writers.
+        let names_users = |new: &NewTable| new.original.kind.has_owner() || is_scheduled(new);
+        let dropped = match tables.tables.iter().any(names_users) && !origin.with_dropped_users {
             true => Some(DroppedUsers::find(client, &*state, log_index).await?),
             false => None,
         };

@@ -8,7 +8,8 @@ use client::api::{Param, SqlRequest, SqlResponse};
 use client::{Body, Client, FileReference, RequestOptions, Upload};
 use futures::StreamExt;
 use indicatif::ProgressBar;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
+use sql::plan::ScheduledMessage;
 use sql::query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use sql::recreate::NewTable;
 use storage::Snapshot;
@@ -18,7 +19,9 @@ use storage::keys::{catalog, rows};
 use tokio::task::{block_in_place, spawn_blocking};
 use types::cell::to_text;
 use types::file::{ChunkName, FileRecord};
-use types::limits::{BATCH_PARAMS_MAX, DEADLINE_MAX_MS, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
+use types::limits::{
+    BATCH_PARAMS_MAX, DEADLINE_MAX_MS, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS, SQL_MAX_BYTES,
+};
 use types::value::Value;
 use ulid::Ulid;
 
@@ -40,6 +43,8 @@ const CHUNK: ChunkSize = ChunkSize {
 /// Maximum number of owners in a transaction. They share one check for dropped users, which reads
 /// the last minutes of the audit log.
 const OWNERS_MAX: usize = 100;
+/// Size of the scheduled messages after which a batch is full. They are in the text of statements.
+const SCHEDULED_MAX_BYTES: usize = SQL_MAX_BYTES / 2;
 
 /// Writes to a running cluster. A failed request is repeated, but takes effect only once.
 pub struct Writer<'a> {
@@ -84,6 +89,8 @@ pub struct Row {
     /// The owner of the row, in USER and STREAM tables.
     owner: Option<String>,
     cells: Vec<Cell>,
+    /// The messages that wait for the row's DELIVER AT.
+    pub scheduled: Vec<ScheduledMessage>,
 }
 
 /// Rows that are inserted by one transaction.
@@ -94,14 +101,17 @@ pub struct RowBatch {
     count: usize,
     /// Size of their parameters, in bytes.
     bytes: usize,
+    /// Size of their scheduled messages, in bytes.
+    scheduled_bytes: usize,
 }
 
 /// Rows of one owner that are inserted by one statement.
 #[derive(Default)]
-struct Part {
-    owner: Option<String>,
+pub struct Part {
+    pub owner: Option<String>,
     /// Each row as SQL.
-    rows: Vec<String>,
+    pub rows: Vec<String>,
+    pub scheduled: Vec<ScheduledMessage>,
     params: Vec<Param>,
     files: Vec<File>,
 }
@@ -154,7 +164,7 @@ impl<'a> Writer<'a> {
     /// Inserts all rows of a new table.
     pub async fn copy(&mut self, table: &NewTable) -> Result<(), CliError> {
         let columns: Vec<usize> = table.inserted_columns().collect();
-        let statement = |owner: Option<&str>, rows: &[String]| table.insert(owner, rows);
+        let statement = |part: &Part| table.insert(part.owner.as_deref(), &part.rows);
         let check = async || Ok::<(), CliError>(());
         let mut start = Vec::new();
         let mut batch = RowBatch::default();
@@ -192,7 +202,7 @@ impl<'a> Writer<'a> {
         columns: &[usize],
         stored: &StoredRow,
     ) -> Result<(), CliError> {
-        let statement = |owner: Option<&str>, rows: &[String]| table.insert(owner, rows);
+        let statement = |part: &Part| table.insert(part.owner.as_deref(), &part.rows);
         let check = async || Ok::<(), CliError>(());
         let (whole, mut without) = (self.row(columns, stored)?, self.row(columns, stored)?);
         let mut id = String::new();
@@ -226,6 +236,7 @@ impl<'a> Writer<'a> {
         Ok(Row {
             owner: owner_of(stored)?,
             cells: cells?,
+            scheduled: Vec::new(),
         })
     }
 
@@ -265,7 +276,7 @@ impl<'a> Writer<'a> {
     pub async fn insert(
         &mut self,
         mut batch: RowBatch,
-        statement: &impl Fn(Option<&str>, &[String]) -> String,
+        statement: &impl Fn(&Part) -> String,
         check: &impl AsyncFn() -> Result<(), CliError>,
     ) -> Result<usize, CliError> {
         let (client, mut attempts) = (self.client, Attempts::begin());
@@ -275,6 +286,12 @@ impl<'a> Writer<'a> {
                 .retain(|part| !self.is_dropped(part.owner.as_deref()));
             if batch.parts.is_empty() {
                 break 0;
+            }
+            // A new user with the same name must not get the answers to these messages.
+            for message in batch.parts.iter_mut().flat_map(|part| &mut part.scheduled) {
+                if self.is_dropped(Some(message.writer.as_str())) {
+                    message.writer.clear();
+                }
             }
             let transaction = match Transaction::begin(client).await {
                 Ok(transaction) => transaction,
@@ -308,18 +325,18 @@ impl<'a> Writer<'a> {
     }
 
     /// Does everything before the COMMIT of [`Writer::insert`]. Returns the number of inserted
-    /// rows, or none if one of their owners was dropped.
+    /// rows, or none if one of their owners or writers was dropped.
     async fn prepare(
         &mut self,
         transaction: &Transaction<'_>,
         parts: &[Part],
-        statement: &impl Fn(Option<&str>, &[String]) -> String,
+        statement: &impl Fn(&Part) -> String,
         check: &impl AsyncFn() -> Result<(), CliError>,
     ) -> Result<Option<usize>, CliError> {
         let mut inserted = 0;
         for part in parts {
             let request = SqlRequest {
-                sql: statement(part.owner.as_deref(), &part.rows),
+                sql: statement(part),
                 params: Some(part.params.clone()),
                 ..SqlRequest::default()
             };
@@ -328,12 +345,12 @@ impl<'a> Writer<'a> {
             inserted += response.results.first().map_or(0, |set| set.row_count) as usize;
         }
         check().await?;
-        if parts.iter().any(|part| part.owner.is_some())
+        if parts.iter().flat_map(Part::users).next().is_some()
             && let Some(dropped) = &mut self.dropped
         {
             dropped.update(self.client).await?;
         }
-        let is_dropped = |part: &Part| self.is_dropped(part.owner.as_deref());
+        let is_dropped = |part: &Part| part.users().any(|user| self.is_dropped(Some(user)));
         Ok((!parts.iter().any(is_dropped)).then_some(inserted))
     }
 
@@ -388,6 +405,15 @@ impl<'a> Writer<'a> {
     }
 }
 
+impl Part {
+    /// Returns the owner of the rows, and the writers of their scheduled messages.
+    fn users(&self) -> impl Iterator<Item = &str> {
+        let writers = self.scheduled.iter().map(|message| &message.writer);
+        let all = self.owner.iter().chain(writers).map(String::as_str);
+        all.filter(|name| !name.is_empty())
+    }
+}
+
 impl RowBatch {
     /// Returns true if the row fits into the same transaction.
     pub fn has_room(&self, row: &Row) -> bool {
@@ -406,7 +432,9 @@ impl RowBatch {
             }
             false => files == 0 && self.parts.len() < OWNERS_MAX,
         };
-        fits && self.count < PG_COPY_INSERT_ROWS && self.bytes < PG_COPY_INSERT_BYTES
+        fits && self.count < PG_COPY_INSERT_ROWS
+            && self.bytes < PG_COPY_INSERT_BYTES
+            && self.scheduled_bytes < SCHEDULED_MAX_BYTES
     }
 
     /// Returns the number of rows.
@@ -432,6 +460,11 @@ impl RowBatch {
                     format!("FILE('{}')", part.files.len() - 1)
                 }
             });
+        }
+        for mut message in row.scheduled {
+            message.row = part.rows.len();
+            self.scheduled_bytes += json!(message).to_string().len();
+            part.scheduled.push(message);
         }
         part.rows.push(format!("({})", values.join(", ")));
         self.parts.push(part);
@@ -495,6 +528,7 @@ mod tests {
         Row {
             owner: Some(owner.into()),
             cells,
+            scheduled: Vec::new(),
         }
     }
 

@@ -13,6 +13,7 @@ pub(super) mod limits;
 pub(super) mod publish;
 pub(super) mod queues;
 pub(super) mod redrive;
+pub(super) mod restored;
 pub(super) mod routes;
 mod scheduled_writers;
 pub(super) mod schedules;

@@ -29,6 +29,7 @@ use super::view_writes;
 use crate::plan::context::Context;
 use crate::plan::draft::{AuditEntry, Plan};
 use crate::plan::jobs;
+use crate::plan::messages::restored::Restored;
 use crate::plan::rows::changes::{RowChange, too_many_rows};
 use crate::plan::rows::policies::Usage;
 use crate::plan::rows::triggers::Event;
@@ -87,6 +88,7 @@ async fn plan_for(
     let returning = InsertReturning::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.complete(&mut rows, Event::Insert)?;
+    let restored = Restored::of(&writer, insert, &rows)?;
     let inserted = |values: Vec<Value>| RowChange::Insert { values };
     let changes = match &insert.on_conflict {
         None => rows.into_iter().map(inserted).collect(),
@@ -112,6 +114,7 @@ async fn plan_for(
     };
     let changes = writer.without_unchanged(changes)?;
     writer.write(&changes)?;
+    restored.schedule(&mut writer, &changes)?;
     let message = format!("Inserted {row_count} row(s)");
     let answer = Answer::changed(message, row_count, returned);
     if changes.is_empty() {

@@ -133,6 +133,10 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let overriding = overriding(tokens)?;
     let without_messages = tokens.take_words(&["WITHOUT", "MESSAGES"]);
     let without_triggers = without_messages && tokens.take_words(&["OR", "TRIGGERS"]);
+    let scheduled = match without_triggers && tokens.take_words(&["EXCEPT"]) {
+        true => Some(tokens.string("the scheduled messages in quotes")?),
+        false => None,
+    };
     let at = tokens.location();
     let mut source = insert_source(tokens)?;
     if let InsertSource::Values(rows) = &source {
@@ -154,6 +158,7 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
         overriding,
         without_messages,
         without_triggers,
+        scheduled,
         source,
         on_conflict,
         returning,

@@ -1,12 +1,14 @@
 //! Matches the columns of an existing table with those that it had in a backup, and writes the
 //! statements for them.
 
+use serde_json::json;
 use sql::query::definitions::names::{identifier, identifiers, literal};
 use sql::values::cast::column_type;
 use types::schema::{Table, TableKind};
 
 use super::existing::{Existing, ExistingColumn};
 use super::order::Reference;
+use crate::cli::backup::rows::Part;
 use crate::cli::error::CliError;
 
 /// A column of the existing table, and the position of its values in the rows of the backup.
@@ -113,18 +115,22 @@ impl<'a> Mapping<'a> {
         as_owner(owner, query)
     }
 
-    /// Returns the statement that inserts rows of an owner, unless their keys exist. Each row is a
-    /// list of values in parentheses.
-    pub fn insert(&self, owner: Option<&str>, rows: &[String]) -> String {
+    /// Returns the statement that inserts rows with their scheduled messages, unless their keys
+    /// exist.
+    pub fn insert(&self, part: &Part) -> String {
+        let except = match part.scheduled.is_empty() {
+            true => String::new(),
+            false => format!(" EXCEPT {}", literal(&json!(part.scheduled).to_string())),
+        };
         let insert = format!(
-            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE WITHOUT MESSAGES OR TRIGGERS VALUES {} \
-             ON CONFLICT ({}) DO NOTHING",
+            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE WITHOUT MESSAGES OR TRIGGERS{except} \
+             VALUES {} ON CONFLICT ({}) DO NOTHING",
             self.table.name,
             names(&self.inserted),
-            rows.join(", "),
+            part.rows.join(", "),
             names(&self.key)
         );
-        as_owner(owner, insert)
+        as_owner(part.owner.as_deref(), insert)
     }
 }
 

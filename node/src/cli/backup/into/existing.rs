@@ -37,8 +37,8 @@ pub struct Existing {
     /// The foreign keys from the table to itself: the numbers of the columns that refer, and of
     /// those that they refer to. The first column has the number 1.
     pub references: Vec<(Vec<usize>, Vec<usize>)>,
-    /// True if the table is a topic's source with DELIVER AT.
-    pub schedules_messages: bool,
+    /// The topic and the operation of each of its sources with DELIVER AT.
+    pub scheduled_sources: Vec<(String, String)>,
 }
 
 /// A column, as `system.schemas` describes it.
@@ -67,6 +67,7 @@ struct Options {
 #[derive(Deserialize)]
 struct Source {
     table_id: String,
+    op: String,
     deliver_at_expr: Option<String>,
 }
 
@@ -110,7 +111,7 @@ impl Existing {
             columns,
             oldest_write: options.ttl_seconds.map(oldest),
             references: query(client, REFERENCES, quoted).await?,
-            schedules_messages: schedules_messages(client, name).await?,
+            scheduled_sources: scheduled_sources(client, name).await?,
         })
     }
 
@@ -146,14 +147,18 @@ fn names(name: &FullName) -> Vec<Json> {
     vec![name.namespace.as_str().into(), name.name.as_str().into()]
 }
 
-async fn schedules_messages(client: &Client, name: &FullName) -> Result<bool, CliError> {
-    const SOURCES: &str = "SELECT routes FROM system.topics";
-    let table = format!("{}.{}", name.namespace, name.name);
-    let schedules = |source: &Source| source.table_id == table && source.deliver_at_expr.is_some();
-    for (sources,) in query::<(String,)>(client, SOURCES, Vec::new()).await? {
-        if parsed::<Vec<Source>>(&sources)?.iter().any(schedules) {
-            return Ok(true);
+async fn scheduled_sources(
+    client: &Client,
+    name: &FullName,
+) -> Result<Vec<(String, String)>, CliError> {
+    const SOURCES: &str = "SELECT topic_id, routes FROM system.topics";
+    let (table, mut found) = (format!("{}.{}", name.namespace, name.name), Vec::new());
+    for (topic, sources) in query::<(String, String)>(client, SOURCES, Vec::new()).await? {
+        for source in parsed::<Vec<Source>>(&sources)? {
+            if source.table_id == table && source.deliver_at_expr.is_some() {
+                found.push((topic.clone(), source.op));
+            }
         }
     }
-    Ok(false)
+    Ok(found)
 }

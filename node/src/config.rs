@@ -200,7 +200,7 @@ pub struct ServeArgs {
     #[arg(long, env = "DUET_BACKUP_KEY_FILE", value_name = "FILE")]
     pub backup_key_file: Option<PathBuf>,
     /// Do no background work or scheduled backups, and write and delete nothing in the bucket of
-    /// files; for a copy of a data directory, or to stop work that fails
+    /// files; stops work that fails
     #[arg(long, env = "DUET_NO_BACKGROUND_WORK", num_args = 0..=1, default_missing_value = "true")]
     pub no_background_work: Option<bool>,
     /// Format of log lines: human or json [default: human on a terminal, else json]

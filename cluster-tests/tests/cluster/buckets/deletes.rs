@@ -38,7 +38,7 @@ async fn a_purge_reaches_the_bucket_after_an_outage_and_a_crash() {
     }
 }
 
-/// Starts a stopped node that has objects to delete, as a copy is started, and stops it again.
+/// Starts a stopped node that has objects to delete without background work, and stops it again.
 async fn only_serves_without_background_work(it: &mut Fixture) {
     let node = &mut it.cluster.nodes_mut()[0];
     node.spawn(&["--no-background-work".into()]);

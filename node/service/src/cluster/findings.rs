@@ -259,7 +259,7 @@ fn without_background_work(member: &Member) -> Option<Finding> {
     (member.no_background_work == Some(true)).then(|| {
         finding(
             format!("node {} runs with --no-background-work", member.node_id),
-            "restart it without the flag, unless its data directory is a copy",
+            "restart it without the flag when you have removed the work that fails",
         )
     })
 }

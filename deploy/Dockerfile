@@ -28,7 +28,8 @@ USER duet
 WORKDIR /var/lib/duet
 VOLUME /var/lib/duet
 # A single node needs DUET_BOOTSTRAP=true and DUET_ROOT_PASSWORD. A cluster also needs DUET_RPC,
-# both DUET_ADVERTISE_… variables and DUET_CLUSTER_SECRET, see compose.yml.
+# both DUET_ADVERTISE_… variables and DUET_CLUSTER_SECRET, see compose.yml. A port without
+# certificates must be named in DUET_WITHOUT_TLS.
 ENV DUET_DATA_DIR=/var/lib/duet DUET_HTTP=0.0.0.0:8080 DUET_PG=0.0.0.0:5433
 EXPOSE 8080 5433 9188
 # After SIGTERM the node transfers leadership first. Give it time: docker stop --time 90.

@@ -19,7 +19,8 @@ x-node: &node
 x-environment: &environment
   DUET_CLUSTER_SECRET: ${DUET_CLUSTER_SECRET:?set the secret that the nodes share}
   DUET_RPC: 0.0.0.0:9188
-  # The nodes have no certificates, and clients of a published port are not on their loopback.
+  # The nodes have no certificates. Their network and the published ports stay on this machine.
+  DUET_WITHOUT_TLS: http,rpc
   DUET_PG_WITHOUT_TLS: "true"
 
 services:

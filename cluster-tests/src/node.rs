@@ -288,6 +288,8 @@ impl Node {
             .args(["--log-format", "json"])
             // Older servers, which some tests start, have no such flag but ignore the variable.
             .env("DUET_PG", self.pg.to_string())
+            // The nodes of the lab listen beyond loopback.
+            .envs(self.namespace.iter().map(|_| ("DUET_WITHOUT_TLS", "http,rpc")))
             // The memory that tests measure must not depend on the machine.
             .env("DUET_CACHE_BYTES", (128 << 20).to_string())
             .envs(self.env.iter().map(|(name, value)| (name, value)))

@@ -21,7 +21,7 @@ data:
   bootstrap: "no"
   start.sh: |
     #!/bin/sh
-    # Each pod names the two others. A node that belongs to a cluster ignores --bootstrap and
+    # Each pod names the two others. A member can restart with the same --bootstrap and
     # --join. A node with an empty volume first contacts the others, so a lost volume creates no
     # second cluster.
     set -eu
@@ -164,7 +164,9 @@ spec:
               valueFrom: {secretKeyRef: {name: duet, key: cluster-secret}}
             - {name: DUET_RPC, value: "0.0.0.0:9188"}
             - {name: DUET_PG, value: "0.0.0.0:5433"}
-            # Remove this when the nodes have certificates.
+            # These two variables trust the network of the pods with passwords and data. Remove them
+            # when the nodes have certificates.
+            - {name: DUET_WITHOUT_TLS, value: "http,rpc"}
             - {name: DUET_PG_WITHOUT_TLS, value: "true"}
             - {name: DUET_DATA_DIR, value: /var/lib/duet/data}
             - {name: DUET_LOG_FORMAT, value: json}

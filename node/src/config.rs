@@ -7,6 +7,7 @@ mod providers;
 mod proxies;
 pub mod sample;
 mod tls;
+mod without_tls;
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -78,6 +79,15 @@ pub struct ServeArgs {
     /// of them are refused
     #[arg(long, env = "DUET_RPC_TLS_CA", value_name = "FILE")]
     pub rpc_tls_ca: Option<PathBuf>,
+    /// Ports that may listen beyond loopback without TLS, because their network is trusted: http,
+    /// rpc [default: no port]
+    #[arg(
+        long,
+        env = "DUET_WITHOUT_TLS",
+        value_name = "PORT",
+        value_delimiter = ','
+    )]
+    pub without_tls: Option<Vec<String>>,
     /// Bootstrap a new cluster with this node as its first member
     #[arg(long, env = "DUET_BOOTSTRAP", num_args = 0..=1, default_missing_value = "true")]
     pub bootstrap: Option<bool>,
@@ -299,8 +309,8 @@ pub struct Config {
     pub log: String,
 }
 
-/// The action of a node that starts with an empty data directory. Ignored if the directory belongs
-/// to a cluster.
+/// The action of a node that starts with an empty data directory. Later starts only check that it
+/// does not contradict the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Begin {
     /// Bootstrap a cluster, unless one of these nodes already belongs to one.
@@ -471,6 +481,7 @@ impl Config {
             log: args.log.or(file.log).unwrap_or_else(|| LOG_FILTER.into()),
         };
         config.check()?;
+        without_tls::check(&config, args.without_tls.or(file.without_tls))?;
         Ok(config)
     }
 

@@ -102,6 +102,7 @@ fn example(arg: &Arg) -> String {
         "TARGET" => "s3://bucket/duet".to_owned(),
         "PROVIDER" => "name=acme,issuer=https://id.example.com,audience=my-app".to_owned(),
         "ORIGIN" => "https://app.example.com".to_owned(),
+        "PORT" => "http".to_owned(),
         "RANGE" => "10.0.0.0/24".to_owned(),
         "FILE" => format!("/etc/duet/{}.pem", arg.get_long().unwrap_or("file")),
         _ => "…".to_owned(),

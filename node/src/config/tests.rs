@@ -20,12 +20,12 @@ fn a_reachable_node_does_not_bootstrap_itself() {
     for args in [
         ServeArgs {
             http: Some("10.0.0.1:8080".into()),
-            ..Default::default()
+            ..trusting("http")
         },
         ServeArgs {
             rpc: Some("10.0.0.1:9188".into()),
             cluster_secret: Some("between us".into()),
-            ..Default::default()
+            ..trusting("rpc")
         },
         ServeArgs {
             node_id: Some(2),
@@ -46,8 +46,51 @@ fn open(rpc: &str) -> ServeArgs {
         rpc: Some(rpc.into()),
         bootstrap: Some(true),
         cluster_secret: Some("between us".into()),
+        ..trusting("http,rpc")
+    }
+}
+
+/// Arguments with this value of `--without-tls`.
+fn trusting(ports: &str) -> ServeArgs {
+    ServeArgs {
+        without_tls: Some(ports.split(',').map(str::to_owned).collect()),
         ..Default::default()
     }
+}
+
+#[test]
+fn each_port_beyond_loopback_needs_tls_or_trust() {
+    let args = |http: &str, rpc: &str, ports: &str| ServeArgs {
+        http: Some(format!("{http}:8080")),
+        without_tls: trusting(ports).without_tls,
+        ..open(&format!("{rpc}:9188"))
+    };
+    let (near, far) = ("127.0.0.2", "10.0.0.1");
+    for (http, rpc, ports, says) in [
+        (near, "[::1]", "", None),
+        (far, near, "http", None),
+        (far, far, "rpc, http", None),
+        ("0.0.0.0", near, "", Some("DUET_WITHOUT_TLS=http ")),
+        ("[::]", near, "rpc", Some("DUET_WITHOUT_TLS=http ")),
+        (near, far, "http", Some("DUET_WITHOUT_TLS=rpc ")),
+        (far, far, "", Some("DUET_WITHOUT_TLS=http,rpc ")),
+        (far, far, "http", Some(": --rpc 10.0.0.1:9188 would")),
+        (near, near, "true", Some("\"true\" is neither")),
+    ] {
+        match (resolve(args(http, rpc, ports)).err(), says) {
+            (Some(error), Some(says)) => assert!(error.contains(says), "{error}"),
+            (error, says) => assert_eq!(error.as_deref(), says, "{http} {rpc} {ports}"),
+        }
+    }
+    let file = tempfile::NamedTempFile::new().expect("temp file");
+    let certified = |ports| ServeArgs {
+        http_tls_cert: Some(file.path().into()),
+        http_tls_key: Some(file.path().into()),
+        ..args(far, far, ports)
+    };
+    assert!(resolve(certified("rpc")).is_ok());
+    let error = resolve(certified("")).err().expect("refused");
+    assert!(error.contains("DUET_WITHOUT_TLS=rpc "), "{error}");
 }
 
 #[test]
@@ -108,7 +151,7 @@ fn a_node_on_all_addresses_needs_an_advertised_one() {
     let alone = ServeArgs {
         http: Some("0.0.0.0:8080".into()),
         bootstrap: Some(true),
-        ..Default::default()
+        ..trusting("http")
     };
     assert!(resolve(alone).is_ok());
 }

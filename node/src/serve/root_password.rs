@@ -138,6 +138,7 @@ mod tests {
     fn open() -> ServeArgs {
         ServeArgs {
             http: Some("0.0.0.0:8080".into()),
+            without_tls: Some(vec!["http".into(), "rpc".into()]),
             bootstrap: Some(true),
             ..ServeArgs::default()
         }

@@ -260,7 +260,10 @@ async fn a_follower_resets_the_password_to_the_configured_one() {
 #[tokio::test]
 async fn a_reachable_node_needs_a_configured_password() {
     let mut newcomer = Newcomer::new();
-    let open = format!("--bootstrap --http 0.0.0.0:{}", newcomer.http.port());
+    let open = format!(
+        "--bootstrap --without-tls http --http 0.0.0.0:{}",
+        newcomer.http.port()
+    );
     newcomer.fails(
         &format!("duet serve {open}"),
         1,

@@ -1,5 +1,5 @@
 //! The first start of a node, with an empty data directory: it bootstraps a cluster or joins one.
-//! Later starts only warn of a `--join` that has no effect, and refuse the copy of a member.
+//! Later starts refuse the copy of a member.
 
 use std::time::Duration;
 
@@ -83,13 +83,6 @@ pub async fn identity(
     Ok(identity)
 }
 
-/// Warns if `--join` names a cluster that this node does not belong to. The node keeps running,
-/// because the flag may be outdated while the data is right.
-pub fn warn_of_ignored_join(config: &Config, raft: &Raft, runtime: &Handle) {
-    let (begin, secret) = (config.begin.clone(), config.secret());
-    tokio::spawn(check_join(raft.clone(), begin, secret, runtime.clone()));
-}
-
 /// Refuses `--no-background-work` for a member of a larger cluster that has a new RPC address. Its
 /// directory is probably a copy, which would take the place of the original.
 pub async fn refuse_copy_of_member(
@@ -108,34 +101,6 @@ pub async fn refuse_copy_of_member(
             )))
         }
         _ => Ok(()),
-    }
-}
-
-async fn check_join(raft: Raft, begin: Begin, secret: Secret, runtime: Handle) {
-    const ADVICE: &str = "to join another cluster, start the node with an empty --data-dir";
-    if raft.recovered().await.is_err() {
-        return;
-    }
-    let own = raft.cluster_id();
-    let is_alone = raft.member_addresses().into_keys().eq([raft.node_id()]);
-    // The first node of a cluster has `--bootstrap` too, and is alone until the others join.
-    if is_alone && matches!(begin, Begin::Join(_)) {
-        tracing::warn!(
-            cluster = own,
-            "--join is ignored, because this node is the only member of its own cluster; {ADVICE}"
-        );
-        return;
-    }
-    for address in begin.nodes() {
-        let heard = raft::join::hello(address, &secret, runtime.clone()).await;
-        if let Some((other, _)) = heard.ok().and_then(|hello| hello.belongs_to)
-            && other != own
-        {
-            tracing::warn!(
-                cluster = own,
-                "--join is ignored, because {address} belongs to the cluster {other}; {ADVICE}"
-            );
-        }
     }
 }
 

@@ -7,6 +7,7 @@ mod cache;
 mod error;
 mod facts;
 mod next_command;
+mod rejoin;
 mod root_password;
 mod stop;
 
@@ -103,10 +104,8 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     // A monitoring system may read the metrics before the node can serve requests.
     let metrics = Arc::new(Metrics::default());
     let front = Front::new(metrics.clone());
-    let http = http::Serving::start(
-        http,
-        http::router(front.clone(), config.cors_origins.clone()),
-    );
+    let router = http::router(front.clone(), config.cors_origins.clone());
+    let http = http::Serving::start(http, router);
     let stopping = watch::Sender::new(false);
     if let Some(pg) = pg {
         let admission = Arc::clone(front.admission());
@@ -124,6 +123,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let (tls, files) = (tls.certificates, &settings.files);
     let report = files.report.clone();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
+    let standing = rejoin::standing(&config, &raft).await?;
     raft_for_tls.get_or_init(|| raft.clone());
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);
@@ -142,6 +142,8 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     forwarded.serve_with(dispatcher.clone(), tokio::runtime::Handle::current());
     facts.ask_through(raft.clone(), dispatcher.clone());
     rpc_service.attach(&raft);
+    // Ask only now, so that nodes which start together see each other's clusters.
+    rejoin::refuse_other_cluster(&config, &raft, standing, handle).await?;
 
     let (service, stop) = (background.backups(), stopping.subscribe());
     let backups = backups::start(&config, service, &consensus, report.clone(), stop)?;
@@ -174,9 +176,9 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let next = NextCommand::new(&config, url);
     let ready = become_ready(&config, &dir, &front, &consensus, &readiness, next);
 
-    begin::warn_of_ignored_join(&config, &raft, handle);
     let ended = tokio::select! {
         error = ready => Err(error),
+        error = rejoin::watch(&config, &raft, standing, handle) => Err(error),
         removed = stay_member(&raft, config.begin.nodes()) => removed,
         signal = stop::signalled() => signal.map_err(|e| signals(&e)),
         fatal = raft.fatal() => Err(ServeError::new(fatal::ended(&fatal, raft.node_id()))),

@@ -110,16 +110,13 @@ async fn nodes_of_different_clusters_refuse_each_other() {
         .cluster_id
         .clone();
 
-    // The node of the other cluster takes over the address of our stopped node, and is told to join
-    // our cluster.
+    // The node of the other cluster takes over the address of our stopped node.
     let leader = ours.leader().await;
-    let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
+    let down = (leader + 1) % 3;
     ours.nodes_mut()[down].kill9();
     theirs.nodes_mut()[0].terminate().await;
     theirs.nodes_mut()[0].rpc = ours.nodes()[down].rpc;
-    let join = ["--join".to_owned(), ours.nodes()[up].rpc.to_string()];
-    theirs.nodes_mut()[0].spawn(&join);
-    theirs.nodes_mut()[0].ready().await;
+    theirs.restart(&[0]).await;
 
     first_write(&ours.client_from(leader), &table, "one", SETTLE_MAX).await;
     let status = theirs.client().cluster_status().await.unwrap();

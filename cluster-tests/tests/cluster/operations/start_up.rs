@@ -3,11 +3,11 @@
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_tests::Cluster;
 use cluster_tests::node::Node;
-use cluster_tests::wait;
+use cluster_tests::{Api, Cluster, ROOT_PASSWORD, User, wait};
 use serde_json::json;
 
 /// Longest time until an invalid start fails.
@@ -139,7 +139,9 @@ async fn an_empty_directory_without_cluster_options() {
         "--rpc",
         &node.rpc.to_string(),
     ]);
-    fails(&mut command, &says).await;
+    fails(&mut command, &["--http-tls-cert", "DUET_WITHOUT_TLS=http "]).await;
+    fails(command.env("DUET_WITHOUT_TLS", ""), &["TLS is missing"]).await;
+    fails(command.env("DUET_WITHOUT_TLS", "rpc,http"), &says).await;
 }
 
 #[tokio::test]
@@ -201,13 +203,11 @@ async fn no_exit_runs_the_destructors_of_libraries() {
 
 #[tokio::test]
 async fn a_second_cluster_is_refused() {
-    let cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start(1).await;
     let member = cluster.nodes()[0].rpc.to_string();
-    let secret = vec![(
-        "DUET_CLUSTER_SECRET".to_owned(),
-        "between us nodes".to_owned(),
-    )];
-    let mut other = Node::new(cluster.directory(), "other", secret);
+    let mut other = Node::new(cluster.directory(), "other", Vec::new());
+    other.set("DUET_CLUSTER_SECRET", "between us nodes");
+    other.set("DUET_ROOT_PASSWORD", ROOT_PASSWORD);
     let mut command = other.command();
     fails(
         command.args(["--bootstrap", "--join", &member]),
@@ -215,22 +215,51 @@ async fn a_second_cluster_is_refused() {
     )
     .await;
 
-    // A node that has run alone keeps its own cluster, and says so.
+    // A node that has run alone does not serve its own database in place of the requested one.
     other.spawn(&["--bootstrap".into()]);
     other.ready().await;
-    for (bootstrap, reason) in [
-        ("false", "this node is the only member".to_owned()),
-        ("true", format!("{member} belongs to the cluster")),
-    ] {
-        other.kill9();
-        other.set("DUET_BOOTSTRAP", bootstrap);
-        other.spawn(&["--join".into(), member.clone()]);
-        let warning = format!("--join is ignored, because {reason}");
-        wait::until(&warning, FAIL_MAX, async || {
-            let log = std::fs::read_to_string(other.log()).ok()?;
-            log.contains(&warning).then_some(())
-        })
+    let root = User::login(Arc::new(Api::new(vec![other.url()])), "root", ROOT_PASSWORD).await;
+    root.ok("CREATE TABLE public.t (id INT PRIMARY KEY); INSERT INTO public.t VALUES (1)")
         .await;
+    other.kill9();
+    let first_node = ["--bootstrap", "--join", &member];
+    let advice = "with an empty --data-dir";
+    fails(
+        other.command().args(first_node),
+        &["belongs to cluster", advice],
+    )
+    .await;
+    cluster.kill_all();
+    fails(
+        other.command().args(["--join", &member]),
+        &["has run alone", advice],
+    )
+    .await;
+
+    // A first node serves while it waits for the others, but stops if they have another cluster.
+    other.spawn(&first_node.map(String::from));
+    other.ready().await;
+    assert_eq!(root.cells("SELECT id FROM public.t").await, json!([[1]]));
+    cluster.restart(&[0]).await;
+    assert!(!other.ends(FAIL_MAX).await.success());
+    assert!(other.last_log_line().contains(advice));
+}
+
+#[tokio::test]
+async fn a_node_that_had_other_members_restarts_with_join_while_they_are_down() {
+    let mut cluster = Cluster::start(2).await;
+    let join = ["--join".to_owned(), cluster.nodes()[1].rpc.to_string()];
+    cluster.duet_ok(&["cluster", "remove", "2", "--yes"]).await;
+    cluster.nodes_mut()[1].ends(FAIL_MAX).await;
+    let data_dir = cluster.nodes()[0].data_dir().display().to_string();
+    for is_recovered in [false, true] {
+        cluster.nodes_mut()[0].terminate().await;
+        if is_recovered {
+            let recover = ["cluster", "recover", "--data-dir", &data_dir, "--yes"];
+            cluster.duet_ok(&recover).await;
+        }
+        cluster.nodes_mut()[0].spawn(&join);
+        cluster.nodes_mut()[0].ready().await;
     }
 }
 

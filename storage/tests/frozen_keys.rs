@@ -78,6 +78,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (storage::keys::user_bytes::of_table(7, "ann"), "00011c010000000701616e6e0001"),
         (storage::keys::user_bytes::total("ann"), "00011c02616e6e0001"),
         (storage::keys::user_bytes::files("ann"), "00011c03616e6e0001"),
+        (catalog::ended_login(2, 3), "000102656e646564206c6f67696e0001000000020000000000000003"),
         (catalog::node(3), "00010a0000000000000003"),
         (catalog::node_nonce(&[0, 255, 1]), "00010b00ffff010001"),
         (catalog::index_name(7, "i"), "00010c00000007690001"),

@@ -300,7 +300,7 @@ impl Routes {
                 let role = least.as_str();
                 described.description(Some(format!("Requires role `{role}` or a higher one.")))
             }
-            Access::RefreshToken | Access::AnyUser => described,
+            Access::AnyLogin | Access::RefreshToken | Access::AnyUser => described,
         }
     }
 

@@ -26,10 +26,10 @@ pub struct KeyWatch {
 }
 
 impl KeyWatches {
-    /// Watches keys of the kinds `LastChange`, `Table`, `User` and `UserSettings`. The prefix of
-    /// the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind, and
-    /// [`steps::last_cancel`] for the cancelled messages of a group. The prefix of `File` stands
-    /// for the removal of any file.
+    /// Watches keys of the kinds `Counter`, `LastChange`, `Table`, `User` and `UserSettings`. The
+    /// prefix of the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind,
+    /// and [`steps::last_cancel`] for the cancelled messages of a group. The prefix of `File`
+    /// stands for the removal of any file.
     pub fn watch(&self, keys: Vec<Vec<u8>>) -> KeyWatch {
         let changed = Arc::new(Notify::new());
         let mut watches = self.lock();
@@ -69,7 +69,7 @@ impl KeyWatches {
                 Op::DeleteRange { range } => &range.start,
             };
             match Kind::of(key) {
-                Some(Kind::LastChange | Kind::Table | Kind::User) => wake(key),
+                Some(Kind::Counter | Kind::LastChange | Kind::Table | Kind::User) => wake(key),
                 Some(Kind::UserSettings) => {
                     wake(key);
                     wake(&Kind::UserSettings.prefix());

@@ -24,6 +24,10 @@ use super::tables::policies;
 pub(super) fn counter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let name = Fields::of(key).name()?;
     number(stored)?;
+    if key.starts_with(&keys::ended_logins()) {
+        let is_valid = key.len() == keys::ended_login(0, 0).len();
+        ensure!(is_valid, "the key is invalid");
+    }
     let id = name.rsplit(' ').next().and_then(|id| id.parse().ok());
     if let Some(id) = id.filter(|id| key == keys::temporary_namespace(*id)) {
         let exists = state.namespaces.contains_key(&id);

@@ -59,6 +59,20 @@ pub fn deleted_copy(garbage: &[u8]) -> Vec<u8> {
     [&counter("deleted copy")[..], garbage].concat()
 }
 
+/// The key that ends those tokens of a login that were issued in this period. It is stored like
+/// [`dropped_topic`], and its value is the time of the logout in seconds.
+pub fn ended_login(period: u32, login: u64) -> Vec<u8> {
+    let mut key = ended_logins();
+    key.extend_from_slice(&period.to_be_bytes());
+    key.extend_from_slice(&login.to_be_bytes());
+    key
+}
+
+/// The prefix of all keys of [`ended_login`].
+pub fn ended_logins() -> Vec<u8> {
+    counter("ended login")
+}
+
 /// The key that DROP USER writes if a table in memory exists. The name's rows in such tables are
 /// void if they are older than its version. The key has only a hash of the name.
 pub fn last_drop(name: &str) -> Vec<u8> {

@@ -8,6 +8,7 @@
 //! | Meta | 1 | name | see [`meta`] |
 //! | Counter | 2 | name | version, last assigned number (u64) |
 //! | Counter | 2 | see [`catalog::deleted_copy`] | version, chunks (u32), minute (u32) |
+//! | Counter | 2 | see [`catalog::ended_login`] | version, time of the logout (i64) |
 //! | Namespace | 3 | name | version, JSON |
 //! | Table | 4 | table id | version, JSON of the current definition |
 //! | TableName | 5 | namespace id, name | version, table id (u32) |

@@ -239,6 +239,8 @@ features! {
     EndedLetters = 14,
     /// A stored response has the counts of its signals and cancels.
     StoredCounts = 14,
+    /// The records of logins that a logout has ended. Older members would accept their tokens.
+    Logouts = 15,
     /// Default privileges that make new tables public.
     PublicDefaults = 15,
     /// The record of the last writer of a SHARED row whose scheduled message waits.

@@ -9,6 +9,7 @@ mod hidden_rows;
 mod hidden_states;
 pub mod identity_providers;
 mod lock_outs;
+mod logouts;
 mod partial_copies;
 mod policies;
 mod policy_cases;

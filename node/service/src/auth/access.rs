@@ -13,9 +13,9 @@ use types::ids::{LogIndex, TableId};
 use types::schema::{Role, Topic, User};
 use types::{Error, ErrorCode, Result};
 
-use crate::auth::{key_texts, providers, tokens};
+use crate::auth::{ended_logins, key_texts, providers, tokens};
 use crate::capacity::reserve::Roles;
-use crate::requests::call::{Call, Caller, key_reused};
+use crate::requests::call::{Call, Caller, Credentials, key_reused};
 use crate::requests::operation::Access;
 use crate::state::consensus::{Consensus, View};
 
@@ -96,7 +96,7 @@ impl Accounts {
     /// FORBIDDEN, TOKEN_EXPIRED, and the errors of [`Call::caller`].
     pub async fn check(&self, call: &Call) -> Result<Option<Arc<User>>> {
         match call.operation.access {
-            Access::Anyone => Ok(None),
+            Access::Anyone | Access::AnyLogin => Ok(None),
             Access::RefreshToken | Access::AnyUser => call.caller().map(|_| None),
             Access::Consumer => {
                 let account = self.consumer(call.caller()?, None, false, call.deadline.at());
@@ -109,9 +109,9 @@ impl Accounts {
         }
     }
 
-    /// Returns the caller's account in this state. Returns TOKEN_EXPIRED if there is none, or if
-    /// the password or the role has changed since the token was issued; clients then log in again.
-    /// Returns INVALID_CREDENTIALS if the user is locked out.
+    /// Returns the caller's account in this state. Returns TOKEN_EXPIRED if there is none, if the
+    /// login has ended, or if the password or the role has changed since the token was issued;
+    /// clients then log in again. Returns INVALID_CREDENTIALS if the user is locked out.
     pub fn account(&self, state: &dyn Read, caller: &Caller) -> Result<Result<Arc<User>>> {
         if self.is_locked_out(state, &caller.user)? {
             return Ok(Err(locked_out()));
@@ -128,12 +128,19 @@ impl Accounts {
             let message = "the user of this token does not exist";
             return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
         };
+        if self
+            .consensus
+            .stored(ended_logins::has_ended(state, caller))?
+        {
+            let message = "the login of this token has ended with a logout; log in again";
+            return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
+        }
         let user = found.record;
         // Check the time of issue too. Otherwise a revoked token would become valid again when the
         // user gets the former role back.
-        let is_current = |credentials| {
+        let is_current = |Credentials { hash, .. }| {
             let mut of_keys = user.api_keys.iter().map(key_texts::credentials);
-            of_keys.any(|of_key| of_key == credentials) || credentials == tokens::credentials(&user)
+            of_keys.any(|of_key| of_key == hash) || hash == tokens::credentials(&user)
         };
         let valid =
             caller.issued_at >= user.tokens_valid_from && caller.credentials.is_none_or(is_current);

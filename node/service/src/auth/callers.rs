@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
+use types::schema::Role;
 use types::{ErrorCode, Result};
 
 use super::AuthService;
@@ -65,6 +66,29 @@ impl AuthService {
             (None, None) => Err(invalid("the token is not valid")),
         };
         caller.map(|caller| caller.at(ip))
+    }
+
+    /// Same as [`AuthService::caller`] for an access token, but also accepts refresh tokens, and
+    /// the expired tokens of a login.
+    pub async fn caller_of_logout(
+        &self,
+        token: &str,
+        ip: IpAddr,
+        deadline: Instant,
+    ) -> Result<Caller> {
+        match self.tokens(deadline).await?.of_login(token) {
+            Some(claims) => Ok(Caller::from(claims).at(ip)),
+            None => self.caller(token, TokenType::Access, ip, deadline).await,
+        }
+    }
+
+    /// Returns true if the token is valid, and its user may know the names of all topics.
+    pub async fn knows_all_topics(&self, token: &str, ip: IpAddr, deadline: Instant) -> bool {
+        let Ok(caller) = self.caller(token, TokenType::Access, ip, deadline).await else {
+            return false;
+        };
+        let account = (self.accounts).require(&caller, Role::Service, "list topics", deadline);
+        account.await.is_ok()
     }
 
     fn key_caller(&self, view: &View, key: &KeyText) -> Result<Caller> {

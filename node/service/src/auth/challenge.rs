@@ -12,7 +12,7 @@ use super::passwords::Asker;
 use super::scram::Verifier;
 use super::tokens::credentials;
 use super::{AuthService, issue_time};
-use crate::requests::call::Caller;
+use crate::requests::call::{Caller, Credentials};
 
 /// The data with which a client proves its password, and the server checks the proof.
 pub struct Challenge {
@@ -41,7 +41,7 @@ impl Claim {
         Some(Caller {
             user: user.name.clone(),
             issued_at: issue_time(user, self.began),
-            credentials: Some(credentials(user)),
+            credentials: Some(Credentials::without_login(credentials(user))),
             expires_at: None,
             ip: Some(client.to_string()),
             claims: None,

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use types::api_key::ApiKey;
 use types::schema::User;
 
-use crate::requests::call::Caller;
+use crate::requests::call::{Caller, Credentials};
 
 const PREFIX: &str = "duet_";
 
@@ -44,7 +44,7 @@ impl KeyText {
             user: user.name.clone(),
             // A key stays valid when the password or the role changes.
             issued_at: i64::MAX,
-            credentials: Some(credentials(key)),
+            credentials: Some(Credentials::without_login(credentials(key))),
             expires_at: None,
             ip: None,
             claims: None,
@@ -52,7 +52,7 @@ impl KeyText {
     }
 }
 
-/// Returns the [`Caller::credentials`] of a key.
+/// Returns the [`Credentials::hash`] of a key.
 pub fn credentials(key: &ApiKey) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| key.sha256[at]))
 }

@@ -1,13 +1,15 @@
-//! Accounts and tokens: login, refresh, the caller's own account, and the first set-up.
+//! Accounts and tokens: login, refresh, logout, the caller's own account, and the first set-up.
 
 pub mod access;
 pub mod api_keys;
 mod callers;
 pub mod challenge;
 pub mod documents;
+pub mod ended_logins;
 pub mod founding;
 mod hs256;
 pub mod key_texts;
+mod logouts;
 mod operations;
 pub mod passwords;
 pub mod providers;
@@ -135,7 +137,7 @@ impl AuthService {
             Err(error) => return Err(error),
         };
         let user = self.verified(&view, request, call).await?.ok_or(refusal)?;
-        self.signed_in(&user, began, view.index, call.deadline.at())
+        self.signed_in(&user, rand::random(), began, view.index, call.deadline.at())
             .await
     }
 
@@ -165,19 +167,20 @@ impl AuthService {
         Ok(user.filter(|_| right))
     }
 
-    /// Issues new tokens. `began` is the time at which the request began, before the account was
-    /// read, so that a password change in between invalidates the tokens.
+    /// Issues new tokens of a login. `began` is the time at which the request began, before the
+    /// account was read, so that a password change in between invalidates the tokens.
     async fn signed_in(
         &self,
         user: &User,
+        login: u64,
         began: i64,
         index: LogIndex,
         deadline: Instant,
     ) -> Result<Reply<body::LoginResponse>> {
         let tokens = self.tokens(deadline).await?;
         let now = issue_time(user, began);
-        let (access_token, expires) = tokens.issue(user, TokenType::Access, now)?;
-        let (refresh, refresh_expires) = tokens.issue(user, TokenType::Refresh, now)?;
+        let (access_token, expires) = tokens.issue(user, login, TokenType::Access, now)?;
+        let (refresh, refresh_expires) = tokens.issue(user, login, TokenType::Refresh, now)?;
         let body = body::LoginResponse {
             user: user_info(user),
             admin_ui_access: user.role >= Role::Dba,
@@ -192,11 +195,10 @@ impl AuthService {
     /// Issues new tokens. The HTTP server has already checked the refresh token.
     async fn refresh(&self, call: &Call) -> Result<Reply<body::LoginResponse>> {
         let began = self.unix_seconds();
-        let (user, index) = self
-            .accounts
-            .current(call.caller()?, call.deadline.at())
-            .await?;
-        self.signed_in(&user, began, index, call.deadline.at())
+        let caller = call.caller()?;
+        let (user, index) = self.accounts.current(caller, call.deadline.at()).await?;
+        let login = caller.login().unwrap_or_else(rand::random);
+        self.signed_in(&user, login, began, index, call.deadline.at())
             .await
     }
 

@@ -4,7 +4,6 @@ use wire::{auth as body, paths};
 
 use super::AuthService;
 use super::tokens::FileAddress;
-use crate::requests::call::Reply;
 use crate::requests::handler::{CallContext, Handler, HandlerResult, Json, NoBody};
 use crate::requests::operation::{Access, Operation, Retry, Route, ServedBy};
 
@@ -60,30 +59,29 @@ impl Handler for Refresh {
     }
 }
 
-/// Ends a session. The client deletes its tokens; the server stores none.
+/// Ends the login whose token is sent.
 pub struct Logout;
 
 impl Handler for Logout {
     const OPERATION: &'static Operation = &Operation {
         number: 11,
         name: "logout",
-        summary: "End a session",
+        summary: "End the login whose access token or refresh token is sent as the bearer token",
         routes: &[Route::post(paths::AUTH_LOGOUT)],
-        access: Access::Anyone,
-        served_by: ServedBy::ThisNode,
-        retry: Retry::IfNotApplied,
+        access: Access::AnyLogin,
+        served_by: ServedBy::Any,
+        retry: Retry::Always,
     };
     type Service = AuthService;
     type Request = NoBody;
     type Reply = body::LogoutResponse;
 
     async fn run(
-        _: &AuthService,
+        service: &AuthService,
         _: NoBody,
-        _: CallContext<'_>,
+        context: CallContext<'_>,
     ) -> HandlerResult<body::LogoutResponse> {
-        let message = "Logged out".into();
-        Ok(Reply::json(&body::LogoutResponse { message }, 0)?)
+        service.logout(context.call).await
     }
 }
 

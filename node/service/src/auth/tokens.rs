@@ -8,7 +8,7 @@ use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
 
 use super::hs256;
-use crate::requests::call::Caller;
+use crate::requests::call::{Caller, Credentials};
 
 /// Value of the `iss` claim.
 pub const ISSUER: &str = "duet";
@@ -87,6 +87,9 @@ pub struct Claims {
     /// The [`credentials`] that the token was issued for, or none for tokens of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<u64>,
+    /// The [`Credentials::login`]. Tokens of earlier versions have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<u64>,
     /// In a ticket: the time until which its streams run, or none for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streams_until: Option<i64>,
@@ -95,12 +98,29 @@ pub struct Claims {
     pub provider_claims: Option<String>,
 }
 
+impl Claims {
+    /// Returns the token's login. For a token of an earlier version, the login consists of the two
+    /// tokens that were issued together, and of their successors.
+    fn login(&self) -> Option<u64> {
+        if self.login.is_some() || matches!(self.token_type, TokenType::Ticket | TokenType::File(_))
+        {
+            return self.login;
+        }
+        let digest = Sha256::new()
+            .chain_update(self.iat.to_be_bytes())
+            .chain_update(&self.sub)
+            .finalize();
+        Some(u64::from_be_bytes(std::array::from_fn(|i| digest[i])))
+    }
+}
+
 impl From<Claims> for Caller {
     fn from(claims: Claims) -> Caller {
+        let login = claims.login();
         Caller {
             user: claims.sub,
             issued_at: claims.iat,
-            credentials: claims.credentials,
+            credentials: claims.credentials.map(|hash| Credentials { hash, login }),
             expires_at: match claims.token_type {
                 TokenType::Ticket => claims.streams_until,
                 _ => Some(claims.exp.saturating_add(LEEWAY_SECONDS)),
@@ -144,9 +164,15 @@ impl Tokens {
         self.encoding.as_bytes()
     }
 
-    /// Issues a token for a user and returns it with its time of expiry. `now` is in seconds since
-    /// 1970.
-    pub fn issue(&self, user: &User, token_type: TokenType, now: i64) -> Result<(String, i64)> {
+    /// Issues a token for a login of a user and returns it with its time of expiry. `now` is in
+    /// seconds since 1970.
+    pub fn issue(
+        &self,
+        user: &User,
+        login: u64,
+        token_type: TokenType,
+        now: i64,
+    ) -> Result<(String, i64)> {
         let exp = now + token_type.seconds();
         let claims = Claims {
             sub: user.name.clone(),
@@ -156,6 +182,7 @@ impl Tokens {
             role: user.role,
             token_type,
             credentials: Some(credentials(user)),
+            login: Some(login),
             streams_until: None,
             provider_claims: None,
         };
@@ -179,7 +206,8 @@ impl Tokens {
             exp: (now + token_type.seconds()).min(caller.expires_at.unwrap_or(i64::MAX)),
             role,
             token_type,
-            credentials: caller.credentials,
+            credentials: caller.credentials.map(|credentials| credentials.hash),
+            login: caller.login(),
             streams_until: caller.expires_at.filter(|_| file.is_none()),
             provider_claims: caller.claims.as_ref().map(|json| json.as_str().to_owned()),
         })
@@ -212,6 +240,13 @@ impl Tokens {
             }
             _ => Err(invalid("this type of token is not accepted here")),
         }
+    }
+
+    /// Returns the claims of an access token or a refresh token. It may have expired, because later
+    /// tokens of its login can still be valid.
+    pub fn of_login(&self, token: &str) -> Option<Claims> {
+        let claims = self.verified(token).ok()?;
+        matches!(claims.token_type, TokenType::Access | TokenType::Refresh).then_some(claims)
     }
 
     /// Returns the claims of a token that this cluster has issued at any time.
@@ -275,7 +310,7 @@ mod tests {
     fn a_token_is_valid_for_one_cluster_type_and_period() {
         let tokens = Tokens::new(b"one key of thirty-two bytes.....");
         let (access, exp) = tokens
-            .issue(&alice(), TokenType::Access, NOW)
+            .issue(&alice(), 7, TokenType::Access, NOW)
             .expect("issues");
         assert_eq!(exp, NOW + ACCESS_SECONDS);
         let claims = tokens
@@ -296,7 +331,7 @@ mod tests {
             Some(ErrorCode::InvalidCredentials)
         );
         let (old, _) = tokens
-            .issue(&alice(), TokenType::Access, 1)
+            .issue(&alice(), 7, TokenType::Access, 1)
             .expect("issues");
         assert_eq!(
             code(tokens.check(&old, TokenType::Access, NOW)),
@@ -314,7 +349,7 @@ mod tests {
     fn a_ticket_for_a_file_ends_soon_and_no_later_than_its_token() {
         let tokens = Tokens::new(b"one key of thirty-two bytes.....");
         let (access, ends) = tokens
-            .issue(&alice(), TokenType::Access, NOW)
+            .issue(&alice(), 7, TokenType::Access, NOW)
             .expect("issues");
         let claims = tokens.check(&access, TokenType::Access, NOW);
         let caller = Caller::from(claims.expect("is good"));
@@ -329,6 +364,31 @@ mod tests {
         assert_eq!(check(file, last + 1), Some(ErrorCode::TokenExpired));
         let other = FileAddress::new(["ab", "c", "f1", "2"], None);
         assert_eq!(check(other, NOW), Some(ErrorCode::InvalidCredentials));
+    }
+
+    #[test]
+    fn expired_tokens_and_those_of_earlier_versions_name_their_login() {
+        let tokens = Tokens::new(b"one key of thirty-two bytes.....");
+        let login = |token: &str| Caller::from(tokens.of_login(token).expect("is good")).login();
+        let (expired, _) = tokens
+            .issue(&alice(), 7, TokenType::Access, 1)
+            .expect("issues");
+        assert_eq!(login(&expired), Some(7));
+
+        let earlier = |sub: &str, iat, token_type| {
+            let claims = Claims {
+                sub: sub.into(),
+                iat,
+                token_type,
+                login: None,
+                ..tokens.of_login(&expired).expect("is good")
+            };
+            login(&tokens.sign(&claims).expect("signs").0).expect("has a login")
+        };
+        let first = earlier("alice", NOW, TokenType::Access);
+        assert_eq!(earlier("alice", NOW, TokenType::Refresh), first);
+        assert_ne!(earlier("alice", NOW + 1, TokenType::Access), first);
+        assert_ne!(earlier("bob", NOW, TokenType::Access), first);
     }
 
     #[test]

@@ -163,7 +163,7 @@ pub(super) async fn read(
     }
     let Some(rows) = progress.loading.as_ref().map(|of| of.rows.clone()) else {
         let query = &growth.next.query;
-        progress.watch = Watch::new(service, query, user, &mut growth.view.clone())?;
+        progress.watch = Watch::new(service, query, &subscriber.caller, &mut growth.view.clone())?;
         progress.sets = vec![end; query.sets.len()];
         progress.followed = Arc::clone(&growth.next);
         (progress.growth, progress.resumed) = (None, None);

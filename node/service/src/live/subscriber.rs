@@ -233,7 +233,7 @@ impl Subscriber {
             view = service.consensus.view_at(reply.index, deadline).await?;
             view = service.planning.counted(view);
         };
-        let watch = Watch::new(service, &followed.query, user, &mut view)?;
+        let watch = Watch::new(service, &followed.query, &self.caller, &mut view)?;
         let cluster = service.consensus.checked(founding::cluster(&*view.state))?;
         let cluster = cluster.map(|record| record.cluster_id).unwrap_or_default();
         let ids = EventIds::of([&*cluster, user].into_iter().chain(self.select.texts()));

@@ -11,7 +11,9 @@ use types::ids::{LogIndex, Version};
 
 use super::fan_out::Interest;
 use super::service::LiveService;
+use crate::auth::ended_logins;
 use crate::live::relay::Watching;
+use crate::requests::call::Caller;
 use crate::state::consensus::View;
 
 /// Reports the changes that the state of the node gets after the watch was created.
@@ -29,11 +31,13 @@ impl Watch {
     pub fn new(
         service: &LiveService,
         query: &LiveQuery,
-        user: &str,
+        caller: &Caller,
         view: &mut View,
     ) -> Result<Watch> {
         let (consensus, matched) = (&service.consensus, Arc::new(Notify::new()));
+        let user = &caller.user;
         let mut keys = vec![catalog::user(user), catalog::user_settings(user)];
+        keys.extend(ended_logins::key(caller));
         let mut interests = Vec::new();
         for source in query.sources() {
             let table = source.table;

@@ -134,7 +134,11 @@ impl Admission {
     /// those of the credential.
     pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Admitted> {
         let (operation, ip, deadline) = (arrival.operation, arrival.ip, arrival.deadline);
-        let token = (operation.access != Access::Anyone).then(|| {
+        let is_for_login = operation.access == Access::AnyLogin;
+        let lacks_token = |error: &Error| error.code == ErrorCode::MissingAuthorization;
+        let is_anonymous = operation.access == Access::Anyone
+            || (is_for_login && arrival.credential.as_ref().is_err_and(lacks_token));
+        let token = (!is_anonymous).then(|| {
             arrival.credential.map(|credential| match credential {
                 Credential::Ticket(ticket) => (ticket, TokenType::Ticket),
                 Credential::FileTicket(ticket, file) => (ticket, TokenType::File(file)),
@@ -146,6 +150,7 @@ impl Admission {
         });
         // Most tokens are checked at once, and need no slot for that.
         if let Some(token) = &token
+            && !is_for_login
             && let Some(node) = self.node().filter(|node| node.readiness.is_recovered())
         {
             let (token, token_type) = token.clone()?;
@@ -171,7 +176,12 @@ impl Admission {
             return Ok(Admitted { node, caller, slot });
         };
         let auth = node.dispatcher.auth();
-        // Box this future, because few requests get here.
+        // Box these futures, because few requests get here.
+        if is_for_login {
+            // The token may have been revoked, so it must not take one of its user's slots.
+            let caller = Some(Box::pin(auth.caller_of_logout(token, ip, deadline)).await?);
+            return Ok(Admitted { node, caller, slot });
+        }
         let caller = Box::pin(auth.caller(token, token_type, ip, deadline)).await?;
         self.of_user(node, caller)
     }

@@ -34,7 +34,7 @@ pub struct Caller {
     /// Time at which the token was issued, in seconds since 1970.
     pub issued_at: i64,
     /// The credentials that the token was issued for, or none for tokens of earlier versions.
-    pub credentials: Option<u64>,
+    pub credentials: Option<Credentials>,
     /// Time at which the token expires, in seconds since 1970. None if it never does, and at the
     /// leader of a forwarded call.
     pub expires_at: Option<i64>,
@@ -42,6 +42,23 @@ pub struct Caller {
     pub ip: Option<String>,
     /// The claims of an identity provider's token, or none for other credentials.
     pub claims: Option<ProviderClaims>,
+}
+
+/// The source of a caller's access. The access ends when its source is revoked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Credentials {
+    /// Identifies the password or the API key.
+    pub hash: u64,
+    /// The id that all tokens and tickets of one login share. None for API keys, identity providers
+    /// and PostgreSQL connections.
+    pub login: Option<u64>,
+}
+
+impl Credentials {
+    /// Returns credentials that no logout can end.
+    pub const fn without_login(hash: u64) -> Credentials {
+        Credentials { hash, login: None }
+    }
 }
 
 /// The verified claims of an identity provider's token, as JSON. They are shorter than
@@ -69,6 +86,11 @@ impl std::fmt::Debug for ProviderClaims {
 }
 
 impl Caller {
+    /// Returns the [`Credentials::login`].
+    pub fn login(&self) -> Option<u64> {
+        self.credentials?.login
+    }
+
     /// Returns the caller with this address.
     #[must_use]
     pub fn at(self, ip: IpAddr) -> Caller {

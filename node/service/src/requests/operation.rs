@@ -53,6 +53,9 @@ impl Operation {
 pub enum Access {
     /// Anybody, without a token.
     Anyone,
+    /// Anybody. If the request has a token, its user is the caller. It may be a refresh token, and
+    /// may have expired.
+    AnyLogin,
     /// Users who send a refresh token.
     RefreshToken,
     /// All users. The operation itself checks what the user may do.

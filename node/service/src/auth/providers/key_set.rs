@@ -14,10 +14,10 @@ use types::{Error, ErrorCode, Result};
 use super::purpose::Purpose;
 use crate::auth::documents::Documents;
 use crate::auth::tokens::{LEEWAY_SECONDS, invalid};
-use crate::requests::call::Caller;
+use crate::requests::call::{Caller, Credentials};
 
 /// The [`Caller::credentials`] of all subjects. They match those of no account.
-pub const CREDENTIALS: u64 = u64::from_be_bytes(*b"provider");
+pub const CREDENTIALS: Credentials = Credentials::without_login(u64::from_be_bytes(*b"provider"));
 /// Number of tokens whose claims are kept, each with about 200 bytes.
 const VERIFIED_MAX: usize = 16_384;
 /// Time by which a provider's clock may be ahead of the cluster's, in seconds.

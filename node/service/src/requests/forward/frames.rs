@@ -77,6 +77,9 @@ pub struct ForwardedCall {
     /// The credentials that the caller's token was issued for.
     #[prost(fixed64, optional, tag = "14")]
     pub credentials: Option<u64>,
+    /// See [`crate::requests::call::Credentials::login`].
+    #[prost(fixed64, optional, tag = "29")]
+    pub login: Option<u64>,
     /// The open transaction in which SQL statements run, or empty if there is none.
     #[prost(string, tag = "15")]
     pub transaction: String,

@@ -20,7 +20,7 @@ use types::ids::NodeId;
 use self::frames::{ForwardedCall, Response};
 use self::stream::{IfOrphaned, Stream};
 use crate::limits::{FORWARD_MARGIN_MAX_MS, FORWARD_MARGIN_PERCENT};
-use crate::requests::call::{Call, Reply};
+use crate::requests::call::{Call, Caller, Reply};
 use crate::requests::operations;
 
 pub use self::server::{Forwarded, service};
@@ -95,7 +95,8 @@ impl Forwarder {
                 .map(|c| c.user.clone())
                 .unwrap_or_default(),
             issued_at: call.caller.as_ref().map_or(0, |c| c.issued_at),
-            credentials: call.caller.as_ref().and_then(|c| c.credentials),
+            credentials: call.caller.as_ref().and_then(|c| Some(c.credentials?.hash)),
+            login: call.caller.as_ref().and_then(Caller::login),
             claims: (call.caller.as_ref())
                 .and_then(|c| Some(c.claims.as_ref()?.as_str().to_owned())),
             ip: call

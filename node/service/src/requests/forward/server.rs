@@ -20,7 +20,7 @@ use wire::headers::Consistency;
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
 use super::wire::forward_server::{Forward, ForwardServer};
 use crate::limits;
-use crate::requests::call::{Call, CallFailure, Caller, Reply};
+use crate::requests::call::{Call, CallFailure, Caller, Credentials, Reply};
 use crate::requests::deadline::Deadline;
 use crate::requests::delivery::OnUndelivered;
 use crate::requests::dispatch::Dispatcher;
@@ -235,7 +235,10 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
     let caller = (!forwarded.user.is_empty()).then_some(Caller {
         user: forwarded.user,
         issued_at: forwarded.issued_at,
-        credentials: forwarded.credentials,
+        credentials: (forwarded.credentials).map(|hash| Credentials {
+            hash,
+            login: forwarded.login,
+        }),
         expires_at: None,
         ip,
         claims: forwarded.claims.map(Into::into),

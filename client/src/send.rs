@@ -436,6 +436,14 @@ impl Sender {
         Ok(answer)
     }
 
+    /// Forgets the password, so that the client does not log in again. Returns true if it has a
+    /// token.
+    pub fn forget_password(&self) -> bool {
+        let mut tokens = self.tokens();
+        tokens.credentials = None;
+        tokens.access.is_some()
+    }
+
     /// Exchanges the refresh token for new tokens.
     pub async fn refresh(&self) -> Result<Answer<LoginResponse>, Error> {
         let refresh = self.tokens().refresh.clone();

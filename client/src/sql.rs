@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::auth::{LoginResponse, MeResponse, NewKeyRequest, NewKeyResponse};
+use api::auth::{LoginResponse, LogoutResponse, MeResponse, NewKeyRequest, NewKeyResponse};
 use api::sql::OpenedTransaction;
 use api::{SqlRequest, SqlResponse, paths};
 use reqwest::Method;
@@ -106,6 +106,17 @@ impl Client {
     /// Logs in. Later requests of this client and its clones use the tokens.
     pub async fn login(&self, user: &str, password: &str) -> Result<Answer<LoginResponse>, Error> {
         self.inner.login(user, password).await
+    }
+
+    /// Ends the login of this client and its clones on all nodes, and forgets the password. Later
+    /// requests fail until [`Client::login`] is called. An API key stays valid.
+    pub async fn logout(&self) -> Result<(), Error> {
+        if self.inner.forget_password() {
+            let options = RequestOptions::read();
+            let _: Answer<LogoutResponse> =
+                self.post(paths::AUTH_LOGOUT, &Map::new(), &options).await?;
+        }
+        Ok(())
     }
 
     /// Exchanges the refresh token for new tokens.

@@ -18,7 +18,7 @@ export interface Method {
   logIn: (user: string, password: string) => Promise<void>;
   /** Removes the session from this tab. */
   forget: () => Promise<void> | void;
-  /** Also ends the session at the provider, if there is one. */
+  /** Also ends the session in the cluster, or at the provider. */
   logOut: () => Promise<void> | void;
 }
 
@@ -30,19 +30,24 @@ interface Props {
 
 export function passwords(nodes: string[]): Method {
   const forget = (): void => sessionStorage.removeItem("session");
+  function resume(): Promise<Session | undefined> {
+    const stored: unknown = JSON.parse(sessionStorage.getItem("session") ?? "null");
+    const { user, refreshToken } = (stored ?? {}) as { user?: string; refreshToken?: string };
+    if (!user) return Promise.resolve(undefined);
+    return Promise.resolve({ db: new Client(nodes, { refreshToken }), user, displayName: user });
+  }
   return {
-    resume() {
-      const stored: unknown = JSON.parse(sessionStorage.getItem("session") ?? "null");
-      const { user, refreshToken } = (stored ?? {}) as { user?: string; refreshToken?: string };
-      if (!user) return Promise.resolve(undefined);
-      return Promise.resolve({ db: new Client(nodes, { refreshToken }), user, displayName: user });
-    },
+    resume,
     async logIn(user, password) {
       const refreshToken = await new Client(nodes, { user, password }).login();
       sessionStorage.setItem("session", JSON.stringify({ user, refreshToken }));
     },
     forget,
-    logOut: forget,
+    async logOut() {
+      const session = await resume();
+      forget();
+      await session?.db.logout();
+    },
   };
 }
 

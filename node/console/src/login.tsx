@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { logIn } from "./session";
 import { Failure } from "./ui/states";
 
-export function Login({ hasExpired, onDone }: { hasExpired: boolean; onDone: () => void }): VNode {
+export function Login({ notice, onDone }: { notice?: string; onDone: () => void }): VNode {
   const [state, setState] = useState<{ isBusy?: boolean; error?: unknown }>({});
   const user = useRef<HTMLInputElement>(null);
   useEffect(() => user.current?.focus(), []);
@@ -26,7 +26,7 @@ export function Login({ hasExpired, onDone }: { hasExpired: boolean; onDone: () 
         <h1 class="brand">
           <img src="icon.svg" alt="" /> Duet
         </h1>
-        {hasExpired && <p class="notice warn">Your session has ended. Log in again.</p>}
+        {notice && <p class="notice warn">{notice}</p>}
         <label>
           User <input ref={user} name="user" autocomplete="username" required />
         </label>

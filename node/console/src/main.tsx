@@ -6,7 +6,7 @@ import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { ActivityPage } from "./activity";
 import { ClusterPage } from "./cluster";
 import { Login } from "./login";
-import { logOut, resume, type Session } from "./session";
+import { forget, resume, type Session } from "./session";
 import { SqlPage } from "./sql/page";
 import { TablesPage } from "./tables/page";
 import { TopicsPage } from "./topics/page";
@@ -117,18 +117,29 @@ function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }
 }
 
 /** Shows the pages if the tab has a session, and otherwise the form for logging in. */
-function show(hasExpired = false): void {
+function show(notice?: string): void {
   let isCurrent = true;
-  function end(hasExpired: boolean): void {
+  /** Removes the tokens at once, and shows the form with the notice that `finish` returns. */
+  function end(finish: () => Promise<string | undefined>): void {
     if (!isCurrent) return;
     isCurrent = false;
-    logOut();
-    show(hasExpired);
+    forget();
+    void finish().then(show);
   }
-  const session = resume(() => end(true));
+  const session = resume(() => end(() => Promise.resolve("Your session has ended. Log in again.")));
   const root = document.getElementById("console") ?? document.body;
-  if (session) render(<Frame session={session} onLogOut={() => end(false)} />, root);
-  else render(<Login hasExpired={hasExpired} onDone={() => show()} />, root);
+  if (!session) return render(<Login notice={notice} onDone={() => show()} />, root);
+  render(<Frame session={session} onLogOut={() => end(() => logOut(session))} />, root);
+}
+
+/** Ends the login in the cluster. Returns a notice if that fails. */
+async function logOut(session: Session): Promise<string | undefined> {
+  try {
+    await session.logOut();
+    return undefined;
+  } catch (error) {
+    return `This tab has forgotten its tokens, but they may still be valid: ${String(error)}`;
+  }
 }
 
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "system";

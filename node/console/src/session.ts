@@ -10,6 +10,8 @@ export interface Session {
   reachesMembers: boolean;
   /** Sends a DELETE, which the client cannot. */
   remove: (path: string) => Promise<void>;
+  /** Ends the login on all nodes. */
+  logOut: () => Promise<void>;
 }
 
 /** The address of a page is `#/PAGE/id/rest…?query`. */
@@ -81,7 +83,8 @@ export async function logIn(user: string, password: string): Promise<void> {
   sessionStorage.setItem(KEY, JSON.stringify(stored));
 }
 
-export function logOut(): void {
+/** Removes the tokens from this tab. */
+export function forget(): void {
   sessionStorage.removeItem(KEY);
 }
 
@@ -132,9 +135,14 @@ export function resume(onEnd: () => void): Session | undefined {
     throw new DuetError("no node has responded", "NO_RESPONSE", { maybeApplied: true });
   }
 
+  async function logOut(): Promise<void> {
+    const headers = { Authorization: `Bearer ${stored.refresh_token}` };
+    await db.request("/v1/api/auth/logout", { body: {}, headers, anonymous: true });
+  }
+
   const onTokenRefused = (): void => void (isRefused = true);
   const times = { timeoutSeconds: 5, retrySeconds: 4 };
   const db = new Client(stored.nodes, { token, onTokenRefused, ...times });
   const { id: user, role } = stored.user;
-  return { db, user, role, reachesMembers: stored.nodes.length > 1, remove };
+  return { db, user, role, reachesMembers: stored.nodes.length > 1, remove, logOut };
 }

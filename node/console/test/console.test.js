@@ -46,8 +46,13 @@ test("a login that fails or ends says so, and a user gets only their own rights"
   await page.getByRole("alert").waitFor();
   await picture(page, "login");
   await logIn(page, ns, "another password");
+  const stored = () => page.evaluate(() => Object.values(sessionStorage)[0]);
+  await page.getByRole("button", { name: "Log out" }).waitFor();
+  const { nodes, refresh_token } = JSON.parse(await stored());
   await press(page, "Log out");
   await page.getByLabel("Password").waitFor();
+  const refresh = { method: "POST", headers: { Authorization: `Bearer ${refresh_token}` } };
+  assert.equal((await fetch(`${nodes[0]}/v1/api/auth/refresh`, refresh)).status, 401);
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 });
 

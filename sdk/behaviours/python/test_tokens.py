@@ -64,6 +64,23 @@ def test_a_failed_token_function_stops_nothing(root, ns, monkeypatch):
         assert db.sql(WHO, timeout=WAIT) == [{"name": ns}]
 
 
+def test_a_logout_ends_only_its_own_login(alice):
+    token = log_in("alice")
+    with (
+        Client(user="alice", password=PASSWORD) as used,
+        Client(user="alice", password=PASSWORD) as unused,
+        Client(token=token) as given,
+        Client(token=token) as copy,
+    ):
+        assert used.sql(WHO) == copy.sql(WHO) == [{"name": "alice"}]
+        for db in (used, unused, given, used):
+            db.logout()
+        for db in (used, unused, given, copy):
+            with pytest.raises(duetdb.AuthenticationError):
+                db.sql(WHO)
+    assert alice.sql(WHO) == [{"name": "alice"}]
+
+
 def test_a_forgotten_token_changes_the_user(root, alice, ns):
     root.sql(f"CREATE USER {ns} WITH PASSWORD '{PASSWORD}' ROLE dba")
     headers = {"Authorization": f"Bearer {(other := log_in(ns))}"}

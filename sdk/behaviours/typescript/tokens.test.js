@@ -57,6 +57,21 @@ describe("tokens", { concurrency: true }, () => {
     assert(live.now().error instanceof AuthenticationError);
   });
 
+  test("a_logout_ends_only_its_own_login", async () => {
+    const { root, alice, ns } = await setUp();
+    const [used, unused] = [0, 1].map(() => new Client(URLS, { user: ns, password: PASSWORD }));
+    const first = new Client(URLS, { refreshToken: await used.login() });
+    // The client logs in again, as it does when its token has expired.
+    used.forgetToken();
+    assert.equal(await name(used), ns);
+    const given = new Client(URLS, { token: await tokenOf(root, ns) });
+    for (const db of [used, unused, given, used]) await db.logout();
+    for (const db of [used, unused, given, first]) {
+      await assert.rejects(name(db), AuthenticationError);
+    }
+    assert.equal(await name(alice), ns);
+  });
+
   test("a_page_follows_its_signed_in_user", async (t) => {
     const { root, alice, ns } = await setUp();
     await root.sql(`CREATE USER ${ns}_bob WITH PASSWORD '${PASSWORD}'`);

@@ -126,6 +126,8 @@ function credentials({ user, password, token, ...rest }: Credentials): Credentia
 export class Client {
   readonly #api: Api;
   readonly #retrySeconds: number;
+  /** The results of `login`. Each token that the password gets belongs to another login. */
+  readonly #refreshTokens = new Set<string>();
 
   /** `url` names any nodes, by default DUET_URL. */
   constructor(url?: string | readonly string[], options: ClientOptions = {}) {
@@ -141,7 +143,24 @@ export class Client {
   /** Logs in now instead of with the first request. Returns a `refreshToken`, if there is one. */
   async login(): Promise<string | undefined> {
     await this.#call();
-    return this.#api.transport.login.refreshToken;
+    const { refreshToken } = this.#api.transport.login;
+    if (refreshToken) this.#refreshTokens.add(refreshToken);
+    return refreshToken;
+  }
+
+  /**
+   * Ends this client's login on all nodes, and forgets the password. An API key and the token of
+   * an identity provider stay valid.
+   */
+  async logout(): Promise<void> {
+    const [path, { login }] = ["/v1/api/auth/logout", this.#api.transport];
+    if (login.hasGivenToken) await this.request(path, { body: {} });
+    else await login.forgetPassword();
+    if (login.refreshToken) this.#refreshTokens.add(login.refreshToken);
+    for (const token of this.#refreshTokens) {
+      const headers = { Authorization: `Bearer ${token}` };
+      await this.request(path, { body: {}, headers, anonymous: true });
+    }
   }
 
   /** Makes the next call ask for a token. If that is another user's, open subscriptions end. */

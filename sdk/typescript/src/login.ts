@@ -53,6 +53,18 @@ export class Login {
     return this.#credentials.refreshToken;
   }
 
+  /** True if the program supplies the tokens, so that the client never logs in. */
+  get hasGivenToken(): boolean {
+    return Boolean(this.#credentials.token);
+  }
+
+  /** Prevents further logins, and waits for one that is in flight. */
+  async forgetPassword(): Promise<void> {
+    this.#credentials.password = undefined;
+    // If that login fails, there is nothing to end.
+    if (this.#renewal?.isOver === false) await this.#renewal.wait({}).catch(() => undefined);
+  }
+
   /** Makes the next call ask for a token. */
   forget(): void {
     [this.#wanted, this.#renewal] = [this.#asked + 1, undefined];

@@ -103,6 +103,13 @@ class AsyncClient:
         """Closes the connections."""
         await self._api.transport.close()
 
+    async def logout(self) -> None:
+        """Ends this client's login on all nodes, and forgets the password.
+
+        An API key and the token of an identity provider stay valid.
+        """
+        await self._api.transport.log_out()
+
     def forget_token(self) -> None:
         """Lets the next call ask for a new token, for example after another user has signed in.
 

@@ -55,6 +55,7 @@ class Credentials:
     ) -> None:
         self._source = source
         self._log_in = log_in
+        self._last_token = ""
         self.current: Bearer | None = None
         #: True from `forget` until there is a new token.
         self.has_forgotten = False
@@ -75,6 +76,15 @@ class Credentials:
             self.current.is_forgotten = True
         self.current = self._renewal = None
         self.has_forgotten = True
+
+    async def forget_password(self) -> bool:
+        """Replaces a password by the token of its last login. Returns false without a token."""
+        if isinstance(self._source, tuple):
+            loop = asyncio.get_running_loop()
+            if renewals := [call for call in self._calls if call.get_loop() is loop]:
+                await asyncio.wait(renewals)
+            self._source = self._last_token
+        return self._source != ""
 
     def refuse(self, bearer: Bearer) -> None:
         """Notes that a node has refused a token."""
@@ -125,9 +135,12 @@ class Credentials:
 
     async def _ask(self) -> Bearer:
         source = self._source
+        if source == "":
+            raise AuthenticationError("the client has logged out", "MISSING_AUTHORIZATION")
         if not callable(source):
             # Only a function can change the user.
             text = source if isinstance(source, str) else await self._log_in(*source)
+            self._last_token = text
             return Bearer(text, ("", ""))
         # A plain function may block while it asks an identity provider.
         context = contextvars.copy_context()

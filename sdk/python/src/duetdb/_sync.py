@@ -301,6 +301,13 @@ class Client:
         """Closes the connections."""
         wait(self._client.close())
 
+    def logout(self) -> None:
+        """Ends this client's login on all nodes, and forgets the password.
+
+        An API key and the token of an identity provider stay valid.
+        """
+        wait(self._client.logout())
+
     def forget_token(self) -> None:
         """Lets the next call ask for a new token, for example after another user has signed in.
 

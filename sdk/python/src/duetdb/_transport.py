@@ -113,6 +113,10 @@ class Transport:
             if not loop.is_closed():
                 await connections.close()
 
+    async def log_out(self) -> None:
+        if await self.credentials.forget_password():
+            await self.json(Request("POST", "/v1/api/auth/logout", {"json": {}}))
+
     def check_user(self, bearer: Bearer | None) -> None:
         """Raises AuthenticationError if the client has since got the token of another user."""
         if bearer and bearer.user and self._user and bearer.user != self._user:

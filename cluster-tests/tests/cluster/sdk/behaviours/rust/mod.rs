@@ -7,6 +7,7 @@ mod faults;
 mod handlers;
 mod in_memory;
 mod jobs;
+mod logouts;
 mod passing;
 mod proxy;
 mod races;

@@ -151,7 +151,16 @@ impl Api {
 
     /// Returns the text of a GET response from a node, which must respond.
     pub async fn text_from(&self, url: &str, path: &str) -> String {
-        let answer = self.http.get(format!("{url}{path}")).send().await;
+        self.text_with(url, path, &[]).await
+    }
+
+    /// Same as [`Api::text_from`], with headers.
+    pub async fn text_with(&self, url: &str, path: &str, headers: &[(&str, &str)]) -> String {
+        let mut request = self.http.get(format!("{url}{path}"));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let answer = request.send().await;
         let answer = answer.unwrap_or_else(|error| panic!("GET {url}{path}: {error:?}"));
         assert_eq!(answer.status(), 200, "GET {url}{path}");
         answer.text().await.expect("the response is text")

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Api;
+use crate::{Api, User};
 
 /// The values of one response by their series, which is written as `name{label="value"}`.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +24,19 @@ impl Metrics {
         let text = api.try_text_from(url, "/metrics").await?;
         let metrics = Metrics::parse(&text);
         Some(metrics.unwrap_or_else(|wrong| panic!("{wrong}\n{text}")))
+    }
+
+    /// Returns the metrics that a node shows to a user. The node must respond.
+    pub async fn seen_by(user: &User, url: &str) -> Metrics {
+        let text = Metrics::text(user, url).await;
+        Metrics::parse(&text).unwrap_or_else(|wrong| panic!("{wrong}\n{text}"))
+    }
+
+    /// Returns the text of [`Metrics::seen_by`].
+    pub async fn text(user: &User, url: &str) -> String {
+        user.api()
+            .text_with(url, "/metrics", &[("Authorization", &user.bearer())])
+            .await
     }
 
     /// Parses the text. The error names the first invalid line.

@@ -225,6 +225,7 @@ groups:
             503 means no leader, overload or a full disk. 504 means a timeout. 500 means a defect or
             a broken disk; read the nodes' logs.
 
+      # Without a token, Prometheus gets totals that have no topic, group or table.
       - alert: DuetGroupLags
         expr: >-
           sum by (job, topic, group)
@@ -232,7 +233,9 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} is {{ $value }} messages behind on {{ $labels.topic }}"
+          summary: >-
+            {{ or $labels.group "The sum of all groups" }} is {{ $value }} messages behind on
+            {{ or $labels.topic "all topics" }}
           description: >-
             Its workers are down or too few. `duet topic lag` shows the partitions. Adjust the
             threshold to your workload.
@@ -246,8 +249,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A message of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for
-            {{ $labels.group }}
+            A message of {{ or $labels.topic "a topic" }} has waited {{ $value | humanizeDuration }}
+            for {{ or $labels.group "a group" }}
           description: >-
             Check with `duet topic groups` whether the group is paused, has no workers, or keeps
             failing on one message (docs/topics.md, "Watching groups"). Adjust the threshold to your
@@ -262,8 +265,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A scheduled message of {{ $labels.table }} for {{ $labels.topic }} is
-            {{ $value | humanizeDuration }} overdue
+            A scheduled message of {{ or $labels.table "a table" }} for
+            {{ or $labels.topic "a topic" }} is {{ $value | humanizeDuration }} overdue
           description: >-
             The leader should append a message within a second of its DELIVER AT. Search its log for
             "scheduled messages wait", and check for full disks. If the value falls, the leader is
@@ -271,7 +274,8 @@ groups:
 
       # The counters of groups are replicated, so the next two rules compare the highest value of
       # all nodes with that of 15 minutes ago. Unlike increase(), this notices a series that begins
-      # above 0: it counts from 0 if the cluster already reported its topics at that time.
+      # above 0: it counts from 0 if the cluster already reported its topics at that time. A total
+      # falls when a group is dropped, so it is also compared with its lowest value since then.
       - alert: DuetDeadLetters
         expr: >-
           sum by (job, topic, group) (
@@ -280,9 +284,13 @@ groups:
           (last_over_time(duet_topic_group_dead_lettered_total[1h] offset 15m))
           or 0 * max by (job, topic, group, partition) (duet_topic_group_dead_lettered_total)
           and on (job) duet_topic_leases offset 15m) > 0)
+          or min by (job) (duet_topic_group_dead_lettered_total{topic=""}
+          - min_over_time(duet_topic_group_dead_lettered_total[15m]) > 0)
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} has {{ $value }} new dead letters from {{ $labels.topic }}"
+          summary: >-
+            {{ or $labels.group "A group" }} has {{ $value }} new dead letters from
+            {{ or $labels.topic "its topic" }}
           description: >-
             Read the errors in the group's dead-letter topic, fix their cause, and return the
             messages with REDRIVE (docs/topics.md, "Dead letters").
@@ -295,9 +303,13 @@ groups:
           (last_over_time(duet_topic_group_dropped_total[1h] offset 15m))
           or 0 * max by (job, topic, group, partition) (duet_topic_group_dropped_total)
           and on (job) duet_topic_leases offset 15m) > 0)
+          or min by (job) (duet_topic_group_dropped_total{topic=""}
+          - min_over_time(duet_topic_group_dropped_total[15m]) > 0)
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} has dropped {{ $value }} messages of {{ $labels.topic }}"
+          summary: >-
+            {{ or $labels.group "A group" }} has dropped {{ $value }} messages of
+            {{ or $labels.topic "its topic" }}
           description: >-
             The group gave them up without a dead-letter topic, or retention or CLEAR TOPIC removed
             them first. Check its workers, its max_deliveries and the topic's retention

@@ -365,6 +365,41 @@ tests:
                 Read the errors in the group's dead-letter topic, fix their cause, and return the
                 messages with REDRIVE (docs/topics.md, "Dead letters").
 
+  - name: totals without names fire, also after a group was dropped
+    interval: 1m
+    input_series:
+      - {series: 'duet_ready{job="db", instance="a"}', values: 1x40}
+      - {series: 'duet_topic_leases{job="db", instance="a"}', values: 0x40}
+      - {series: 'duet_topic_group_lag_messages{job="db", instance="a"}', values: 0x4 200000x35}
+      - series: 'duet_topic_group_oldest_waiting_seconds{job="db", instance="a"}'
+        values: 0x19 1000x20
+      - {series: 'duet_topic_schedule_overdue_seconds{job="db", instance="a"}', values: 0x19 99x20}
+      - {series: 'duet_topic_group_dropped_total{job="db", instance="a"}', values: 5x24 7x15}
+      - series: 'duet_topic_group_dead_lettered_total{job="db", instance="a"}'
+        values: 90x16 0x6 2x16
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 27m
+        exp_samples:
+          - {labels: '{alertname="DuetGroupLags"}', value: 1}
+          - {labels: '{alertname="DuetMessagesOld"}', value: 1}
+          - {labels: '{alertname="DuetSchedulesOverdue"}', value: 1}
+          - {labels: '{alertname="DuetDeadLetters"}', value: 1}
+          - {labels: '{alertname="DuetMessagesDropped"}', value: 1}
+    alert_rule_test:
+      - alertname: DuetDeadLetters
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: db}
+            exp_annotations:
+              summary: A group has 2 new dead letters from its topic
+              description: >-
+                Read the errors in the group's dead-letter topic, fix their cause, and return the
+                messages with REDRIVE (docs/topics.md, "Dead letters").
+
   - name: new drops fire, but old ones do not after a restart or on a new node
     interval: 1m
     input_series:

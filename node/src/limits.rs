@@ -129,6 +129,9 @@ pub const METRICS_GROUPS_MAX: usize = 1_000;
 pub const METRICS_SCHEDULES_MAX: usize = 200;
 /// Time for which the text of `/metrics` is cached.
 pub const METRICS_KEEP_MS: u64 = 250;
+/// Longest wait for a quorum if this node's state refuses the token of a request for `/metrics`.
+/// Beyond: the response has no names.
+pub const METRICS_TOKEN_WAIT_MS: u64 = 1_000;
 /// Maximum number of records of each kind that are read for `/metrics`: partitions, positions of
 /// groups, and leases. Beyond: the others are not counted.
 pub const METRICS_SCAN_MAX: usize = 20_000;

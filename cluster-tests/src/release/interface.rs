@@ -18,11 +18,15 @@ pub async fn names(cluster: &Cluster) -> BTreeSet<String> {
         names.extend(variables(&help).map(|name| format!("variable {command} {name}")));
         names.insert(format!("command {command}"));
     }
-    let api = cluster.api();
+    let (api, root) = (cluster.api(), cluster.root().await);
     for url in api.urls() {
         names.extend(routes(&api.get_from(url, "/openapi.json", &[]).await.body));
-        let metrics = api.try_text_from(url, "/metrics").await;
-        names.extend(metrics.expect("the node responds").lines().flat_map(metric));
+        names.extend(
+            crate::Metrics::text(&root, url)
+                .await
+                .lines()
+                .flat_map(metric),
+        );
     }
     names
 }

@@ -35,27 +35,32 @@ pub struct Incoming {
     pub peer: SocketAddr,
 }
 
+/// Returns the bearer token in the headers of a request.
+///
+/// # Errors
+/// MISSING_AUTHORIZATION if the request has no `Authorization` header, and INVALID_CREDENTIALS
+/// if the header has another scheme.
+pub fn bearer(headers: &HeaderMap) -> Result<&str> {
+    let value = headers.get(header::AUTHORIZATION).ok_or_else(|| {
+        Error::new(
+            ErrorCode::MissingAuthorization,
+            "missing header: send Authorization: Bearer <token>",
+        )
+    })?;
+    let text = value.to_str().unwrap_or_default();
+    let (scheme, token) = text.split_once(' ').unwrap_or((text, ""));
+    if !scheme.eq_ignore_ascii_case("bearer") || token.trim().is_empty() {
+        return Err(service::auth::tokens::invalid(
+            "the Authorization header is not a bearer token",
+        ));
+    }
+    Ok(token.trim())
+}
+
 impl Incoming {
-    /// Returns the bearer token.
-    ///
-    /// # Errors
-    /// MISSING_AUTHORIZATION if the request has no `Authorization` header, and INVALID_CREDENTIALS
-    /// if the header has another scheme.
+    /// Returns the result of [`bearer`].
     pub fn bearer(&self) -> Result<&str> {
-        let value = self.headers.get(header::AUTHORIZATION).ok_or_else(|| {
-            Error::new(
-                ErrorCode::MissingAuthorization,
-                "missing header: send Authorization: Bearer <token>",
-            )
-        })?;
-        let text = value.to_str().unwrap_or_default();
-        let (scheme, token) = text.split_once(' ').unwrap_or((text, ""));
-        if !scheme.eq_ignore_ascii_case("bearer") || token.trim().is_empty() {
-            return Err(service::auth::tokens::invalid(
-                "the Authorization header is not a bearer token",
-            ));
-        }
-        Ok(token.trim())
+        bearer(&self.headers)
     }
 
     /// Returns the time at which the client stops waiting, or INVALID_INPUT if the header is not a

@@ -1,5 +1,6 @@
 //! Turns HTTP requests into admitted calls, and their replies into responses.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -104,14 +105,17 @@ impl Front {
         self.edge().is_some_and(|edge| edge.readiness.is_stopping())
     }
 
-    /// Returns the metrics as text. There are only a few before the node has started.
+    /// Returns the metrics for a client as text. There are only a few before the node has started.
     ///
     /// # Errors
     /// INTERNAL_ERROR if the state cannot be read, which also stops the node.
-    pub async fn metrics(&self) -> Result<Arc<str>, Error> {
+    pub async fn metrics(&self, token: Option<&str>, ip: IpAddr) -> Result<String, Error> {
         match self.0.scrape.get() {
-            Some(scrape) => scrape.render().await,
-            None => Ok(metrics::before_start(&self.0.metrics, self.admission().slots()).into()),
+            Some(scrape) => scrape.render(token, ip).await,
+            None => Ok(metrics::before_start(
+                &self.0.metrics,
+                self.admission().slots(),
+            )),
         }
     }
 
@@ -388,7 +392,8 @@ mod tests {
             (status, &error["code"]),
             (503, &"CLUSTER_UNAVAILABLE".into())
         );
-        let metrics = front.metrics().await.expect("nothing is read");
+        let metrics = front.metrics(None, [127, 0, 0, 1].into()).await;
+        let metrics = metrics.expect("nothing is read");
         for line in [
             "duet_ready 0",
             "duet_http_request_duration_seconds_count{operation=\"login\",status=\"503\"} 1",

@@ -17,7 +17,7 @@ use service::requests::operations;
 use types::{Error, ErrorCode};
 use wire::paths;
 
-use super::call::Incoming;
+use super::call::{Incoming, bearer};
 use super::cors::Origins;
 use super::front::{Content, Front};
 use crate::metrics;
@@ -223,11 +223,15 @@ async fn ready(State(front): State<Front>) -> Response {
     (status, axum::Json(body)).into_response()
 }
 
-async fn show_metrics(State(front): State<Front>) -> Response {
-    match front.metrics().await {
+async fn show_metrics(
+    State(front): State<Front>,
+    ConnectInfo(peer): Peer,
+    headers: HeaderMap,
+) -> Response {
+    match front.metrics(bearer(&headers).ok(), peer.ip()).await {
         Ok(text) => {
             let kind = [(header::CONTENT_TYPE, metrics::CONTENT_TYPE)];
-            (kind, text.to_string()).into_response()
+            (kind, text).into_response()
         }
         Err(error) => front.refuse(&error, ErrorShape::Plain),
     }

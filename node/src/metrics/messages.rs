@@ -74,6 +74,18 @@ const GROUPS_LEFT_OUT: Family = Family::gauge(
     "Partitions of groups without metrics, because there are too many. At most 20000 are counted.",
 );
 
+/// Returns one of the numbers of a group's partition.
+type GroupCount = fn(&GroupRow) -> u64;
+
+/// The metrics of groups whose total is a sum.
+const GROUP_COUNTS: [(Family, GroupCount); 5] = [
+    (LAG, |group| group.lag),
+    (IN_FLIGHT, |group| group.in_flight),
+    (REDELIVERED, |group| group.redelivered),
+    (DEAD_LETTERED, |group| group.dead_lettered),
+    (DROPPED, |group| group.dropped),
+];
+
 /// The metrics of one topic.
 struct Shown {
     name: String,
@@ -161,9 +173,31 @@ fn jobs(state: &dyn Read, rows: &[GroupRow]) -> Result<Vec<Jobs>> {
     Ok(jobs)
 }
 
-/// Writes the metrics about topics. `delivered` is the number of messages this process sent to
-/// clients.
-pub fn render(text: &mut Text, seen: &TopicsObserved, delivered: u64) {
+/// Writes the metrics that have no labels. `delivered` is the number of messages this process sent
+/// to clients.
+pub fn render_common(text: &mut Text, seen: &TopicsObserved, delivered: u64) {
+    text.one(&DELIVERED, delivered);
+    text.one(&LEASES, seen.leases);
+    text.one(&TOPICS_LEFT_OUT, seen.topics_left_out);
+    text.one(&GROUPS_LEFT_OUT, seen.groups_left_out);
+}
+
+/// Writes the metrics of [`render_named`] without labels. Each is a sum, except for the age.
+pub fn render_totals(text: &mut Text, seen: &TopicsObserved) {
+    let topics = || seen.topics.values();
+    text.one(&APPENDED, topics().map(|topic| topic.appended).sum::<u64>());
+    text.one(&KEPT, topics().map(|topic| topic.kept).sum::<u64>());
+    for (family, count) in GROUP_COUNTS {
+        text.one(&family, seen.groups.iter().map(count).sum::<u64>());
+    }
+    let ages = seen.groups.iter().map(oldest_waiting_seconds);
+    text.one(&OLDEST_WAITING, ages.fold(0.0, f64::max));
+    total_of_jobs(text, &JOB_WAIT, seen, |jobs| &jobs.waits);
+    total_of_jobs(text, &JOB_DURATION, seen, |jobs| &jobs.durations);
+}
+
+/// Writes the metrics of each topic and group.
+pub fn render_named(text: &mut Text, seen: &TopicsObserved) {
     let mut appended = text.family(&APPENDED);
     for topic in seen.topics.values() {
         appended.add(&[("topic", &topic.name)], topic.appended);
@@ -172,20 +206,33 @@ pub fn render(text: &mut Text, seen: &TopicsObserved, delivered: u64) {
     for topic in seen.topics.values() {
         kept.add(&[("topic", &topic.name)], topic.kept);
     }
-    text.one(&DELIVERED, delivered);
-    groups_of(text, &LAG, seen, |group| group.lag);
-    groups_of(text, &IN_FLIGHT, seen, |group| group.in_flight);
-    groups_of(text, &OLDEST_WAITING, seen, |group| {
-        std::time::Duration::from_millis(group.oldest_waiting_ms).as_secs_f64()
-    });
-    groups_of(text, &REDELIVERED, seen, |group| group.redelivered);
-    groups_of(text, &DEAD_LETTERED, seen, |group| group.dead_lettered);
-    groups_of(text, &DROPPED, seen, |group| group.dropped);
+    for (family, count) in GROUP_COUNTS {
+        groups_of(text, &family, seen, count);
+    }
+    groups_of(text, &OLDEST_WAITING, seen, oldest_waiting_seconds);
     jobs_of(text, &JOB_WAIT, seen, |jobs| &jobs.waits);
     jobs_of(text, &JOB_DURATION, seen, |jobs| &jobs.durations);
-    text.one(&LEASES, seen.leases);
-    text.one(&TOPICS_LEFT_OUT, seen.topics_left_out);
-    text.one(&GROUPS_LEFT_OUT, seen.groups_left_out);
+}
+
+fn oldest_waiting_seconds(group: &GroupRow) -> f64 {
+    std::time::Duration::from_millis(group.oldest_waiting_ms).as_secs_f64()
+}
+
+fn total_of_jobs(
+    text: &mut Text,
+    family: &Family,
+    seen: &TopicsObserved,
+    of: fn(&Jobs) -> &Timings,
+) {
+    let mut total = Timings::default().distribution();
+    for timings in seen.jobs.iter().map(of) {
+        for (sum, count) in total.counts.iter_mut().zip(&timings.counts) {
+            *sum += count;
+        }
+        total.sum = total.sum.saturating_add(timings.sum_us);
+    }
+    text.family(family)
+        .distribution(&[], &total, Unit::Microseconds);
 }
 
 fn jobs_of(text: &mut Text, family: &Family, seen: &TopicsObserved, of: fn(&Jobs) -> &Timings) {

@@ -17,6 +17,7 @@ mod text;
 #[cfg(test)]
 mod deploy_tests;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ use self::requests::InFlight;
 use self::schedules::Schedules;
 use self::text::Text;
 use crate::backup::schedule::Scheduled;
-use crate::limits::METRICS_KEEP_MS;
+use crate::limits::{METRICS_KEEP_MS, METRICS_TOKEN_WAIT_MS};
 
 pub use self::text::CONTENT_TYPE;
 
@@ -46,8 +47,24 @@ pub struct Scrape {
     last: Arc<Mutex<Option<Made>>>,
 }
 
-/// A text and the time of its creation.
-type Made = (Instant, Arc<str>);
+/// The texts and the time of their creation.
+type Made = (Instant, Arc<Texts>);
+
+/// The parts of the responses.
+struct Texts {
+    /// The metrics that all clients get.
+    common: String,
+    /// The metrics about topics. None until the node has recovered.
+    topics: Option<TopicTexts>,
+}
+
+/// The same metrics about topics, for two kinds of clients.
+struct TopicTexts {
+    /// With the names of topics, groups and tables.
+    named: String,
+    /// With one sample of each metric, which covers all names.
+    totals: String,
+}
 
 /// Sources of the metrics.
 pub struct Sources {
@@ -79,12 +96,28 @@ impl Scrape {
         }
     }
 
-    /// Returns the text. Requests within [`METRICS_KEEP_MS`] get the same text, because anyone may
-    /// ask and creating it reads the disk.
+    /// Returns the text for a client. It has names only if the token's user may know all topics.
+    /// An invalid token counts as none, so that it silences no alert.
     ///
     /// # Errors
     /// INTERNAL_ERROR if the state cannot be read, which also stops the node.
-    pub async fn render(&self) -> Result<Arc<str>, Error> {
+    pub async fn render(&self, token: Option<&str>, ip: IpAddr) -> Result<String, Error> {
+        let texts = self.texts().await?;
+        let deadline = Instant::now() + Duration::from_millis(METRICS_TOKEN_WAIT_MS);
+        let auth = self.sources.dispatcher.auth();
+        let topics = match (&texts.topics, token) {
+            (None, _) => "",
+            (Some(topics), Some(token)) if auth.knows_all_topics(token, ip, deadline).await => {
+                &topics.named
+            }
+            (Some(topics), _) => &topics.totals,
+        };
+        Ok([&texts.common, topics].concat())
+    }
+
+    /// Requests within [`METRICS_KEEP_MS`] get the same texts, because anyone may ask and creating
+    /// them reads the disk.
+    async fn texts(&self) -> Result<Arc<Texts>, Error> {
         let mut last = self.last.lock().await;
         if let Some((made, text)) = &*last
             && made.elapsed() < Duration::from_millis(METRICS_KEEP_MS)
@@ -92,8 +125,8 @@ impl Scrape {
             return Ok(Arc::clone(text));
         }
         let (sources, schedules) = (Arc::clone(&self.sources), Arc::clone(&self.schedules));
-        let text = tokio::task::spawn_blocking(move || sources.text(&schedules)).await;
-        let text: Arc<str> = text
+        let text = tokio::task::spawn_blocking(move || sources.texts(&schedules)).await;
+        let text: Arc<Texts> = text
             .map_err(|e| {
                 Error::new(
                     ErrorCode::InternalError,
@@ -121,8 +154,8 @@ pub fn before_start(metrics: &Metrics, requests: &Slots) -> String {
 }
 
 impl Sources {
-    /// Creates the text. Blocks on the disk.
-    fn text(&self, schedules: &Schedules) -> Result<String, Error> {
+    /// Creates the texts. Blocks on the disk.
+    fn texts(&self, schedules: &Schedules) -> Result<Texts, Error> {
         let raft = self.consensus.raft();
         let mut text = Text::default();
         disk::render_files(&mut text, &self.report.borrow());
@@ -146,6 +179,7 @@ impl Sources {
             memory_tables: self.dispatcher.memory_tables(),
         };
         requests::render(&mut text, &self.metrics, in_flight);
+        let mut topics = None;
         // Until recovery ends, the state may be older than before the restart. Prometheus would
         // take a counter that falls for one that was reset.
         if self.readiness.is_recovered() {
@@ -153,11 +187,16 @@ impl Sources {
             let now = self.consensus.raft().now().wall_time;
             let seen = messages::observe(&self.catalog, &*state, now);
             let seen = self.consensus.stored(seen)?;
-            messages::render(&mut text, &seen, self.metrics.delivered_total());
-            schedules.render(&mut text, || {
+            let (mut named, mut totals) = (Text::default(), Text::default());
+            messages::render_common(&mut text, &seen, self.metrics.delivered_total());
+            messages::render_named(&mut named, &seen);
+            messages::render_totals(&mut totals, &seen);
+            schedules.render(&mut named, &mut totals, || {
                 let overdue = service::jobs::overdue(&self.catalog, &*state, now);
                 self.consensus.stored(overdue)
             })?;
+            let (named, totals) = (named.finish(), totals.finish());
+            topics = Some(TopicTexts { named, totals });
             let last = self
                 .consensus
                 .checked(service::state::backup::last(&*state))?;
@@ -167,6 +206,7 @@ impl Sources {
             backup::render(&mut text, last.as_ref(), archive.as_ref(), &self.backups);
         }
         process::render(&mut text);
-        Ok(text.finish())
+        let common = text.finish();
+        Ok(Texts { common, topics })
     }
 }

@@ -31,10 +31,12 @@ struct Searched {
 }
 
 impl Schedules {
-    /// Writes the metric. Calls `search` unless its last result is still valid.
+    /// Writes the metric to `named`, and its highest value to `totals`. Calls `search` unless its
+    /// last result is still valid.
     pub fn render(
         &self,
-        text: &mut Text,
+        named: &mut Text,
+        totals: &mut Text,
         search: impl FnOnce() -> Result<Vec<Overdue>>,
     ) -> Result<()> {
         let mut last = self.0.lock();
@@ -46,7 +48,9 @@ impl Schedules {
             let valid_until = Some(began + began.elapsed() * REUSE_FACTOR);
             *last = Searched { shown, valid_until };
         }
-        let mut samples = text.family(&OVERDUE);
+        let longest = last.shown.first().map(|schedule| schedule.by);
+        totals.one(&OVERDUE, longest.unwrap_or_default().as_secs_f64());
+        let mut samples = named.family(&OVERDUE);
         for Overdue { table, topic, by } in &last.shown {
             let labels = [("topic", topic.as_str()), ("table", table.as_str())];
             samples.add(&labels, by.as_secs_f64());
@@ -69,8 +73,12 @@ mod tests {
             by: Duration::from_secs(seconds),
         };
         let search = || Ok((0..=METRICS_SCHEDULES_MAX as u64).map(schedule).collect());
-        let mut text = Text::default();
-        Schedules::default().render(&mut text, search).unwrap();
+        let (mut text, mut totals) = (Text::default(), Text::default());
+        Schedules::default()
+            .render(&mut text, &mut totals, search)
+            .unwrap();
+        let longest = format!("_seconds {METRICS_SCHEDULES_MAX}\n");
+        assert!(totals.finish().ends_with(&longest));
         let text = text.finish();
         assert_eq!(text.matches("table=").count(), METRICS_SCHEDULES_MAX);
         assert!(text.contains("{topic=\"e\",table=\"t1\"} 1\n"), "{text}");

@@ -53,7 +53,7 @@ async fn attempts_are_the_same_on_all_nodes_after_a_failover_and_after_a_restore
     for url in &urls {
         assert_eq!(root.sql_on(url, HISTORY, &[]).await.rows(), history);
         wait::until("the histograms count both attempts", WAIT_MAX, async || {
-            let metrics = Metrics::of(root.api(), url).await?;
+            let metrics = Metrics::seen_by(&root, url).await;
             let labels = r#"{topic="public.work",group="g"}"#;
             let counts = ["wait", "duration"].map(|name| {
                 metrics.find(&format!(

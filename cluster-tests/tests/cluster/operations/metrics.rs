@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_tests::{Api, Cluster, Metrics, wait};
+use cluster_tests::{Cluster, Metrics, User, wait};
 use serde_json::json;
 
 /// Time limit for counters to be up to date. A node caches its metrics for a moment, so they may be
@@ -10,15 +10,10 @@ use serde_json::json;
 const SHOWN_MAX: Duration = Duration::from_secs(10);
 const INSERTS: u64 = 7;
 
-async fn scrape(api: &Api, url: &str) -> Metrics {
-    let text = api.text_from(url, "/metrics").await;
-    Metrics::parse(&text).unwrap_or_else(|wrong| panic!("{wrong}\n{text}"))
-}
-
 /// Waits until the metrics of a node fulfil a condition.
-async fn shows(api: &Api, url: &str, what: &str, met: impl Fn(&Metrics) -> bool) -> Metrics {
+async fn shows(user: &User, url: &str, what: &str, met: impl Fn(&Metrics) -> bool) -> Metrics {
     wait::until(what, SHOWN_MAX, async || {
-        Some(scrape(api, url).await).filter(&met)
+        Some(Metrics::seen_by(user, url).await).filter(&met)
     })
     .await
 }
@@ -29,7 +24,7 @@ async fn counters_change_on_the_nodes_that_did_the_work() {
     let leader = cluster.leader().await;
     let urls = cluster.urls();
     let follower = (leader + 1) % urls.len();
-    let (api, root) = (cluster.api(), cluster.root().await);
+    let root = cluster.root().await;
     for sql in [
         "CREATE NAMESPACE m",
         "CREATE TABLE m.t (id INT PRIMARY KEY)",
@@ -39,7 +34,7 @@ async fn counters_change_on_the_nodes_that_did_the_work() {
         root.ok(sql).await;
     }
     let asked = "duet_http_request_duration_seconds_count{operation=\"sql\",status=\"200\"}";
-    let before = scrape(&api, &urls[follower])
+    let before = Metrics::seen_by(&root, &urls[follower])
         .await
         .find(asked)
         .unwrap_or(0.0);
@@ -57,7 +52,7 @@ async fn counters_change_on_the_nodes_that_did_the_work() {
     let kind = "duet_sql_statements_total{kind=\"INSERT\"}";
     let error = "duet_sql_errors_total{kind=\"INSERT\",code=\"UNIQUE_VIOLATION\"}";
     let at_leader = shows(
-        &api,
+        &root,
         &urls[leader],
         "the leader's counters are up to date",
         |metrics| metrics.find(kind) == Some(inserts),
@@ -68,7 +63,7 @@ async fn counters_change_on_the_nodes_that_did_the_work() {
     assert_eq!(at_leader.get("duet_raft_voters"), 3.0);
     assert!(at_leader.get("duet_raft_elections_won_total") >= 1.0);
     let at_follower = shows(
-        &api,
+        &root,
         &urls[follower],
         "the follower's counters are up to date",
         |metrics| metrics.get(asked) >= before + inserts,
@@ -78,7 +73,7 @@ async fn counters_change_on_the_nodes_that_did_the_work() {
     assert_eq!(at_follower.get("duet_raft_is_leader"), 0.0);
     let appended = "duet_topic_messages_appended_total{topic=\"m.events\"}";
     for url in &urls {
-        let metrics = shows(&api, url, "the messages are applied", |metrics| {
+        let metrics = shows(&root, url, "the messages are applied", |metrics| {
             metrics.find(appended) == Some(inserts)
         })
         .await;
@@ -120,7 +115,7 @@ async fn lag_and_leases_follow_a_group() {
     let labels = "{topic=\"m.events\",group=\"a \\\"worker\\\"\",partition=\"0\"}";
     let lag = format!("duet_topic_group_lag_messages{labels}");
     let in_flight = format!("duet_topic_group_in_flight_messages{labels}");
-    let metrics = shows(&api, &url, "the messages are leased", |metrics| {
+    let metrics = shows(&root, &url, "the messages are leased", |metrics| {
         metrics.find(&in_flight) == Some(3.0)
     })
     .await;
@@ -133,7 +128,7 @@ async fn lag_and_leases_follow_a_group() {
         "topic_id": "m.events", "group_id": "a \"worker\"", "partition_id": 0, "upto_offset": 2,
     });
     assert_eq!(root.ack(ack).await.status, 200);
-    let metrics = shows(&api, &url, "the messages are acknowledged", |metrics| {
+    let metrics = shows(&root, &url, "the messages are acknowledged", |metrics| {
         metrics.find(&lag) == Some(1.0)
     })
     .await;
@@ -146,7 +141,7 @@ async fn lag_and_leases_follow_a_group() {
     let mut events = api.events(&url, path, &headers).await;
     events.take(4).await;
     let metrics = shows(
-        &api,
+        &root,
         &url,
         "messages of the stream are counted",
         |metrics| metrics.find("duet_topic_messages_delivered_total") == Some(7.0),
@@ -157,9 +152,60 @@ async fn lag_and_leases_follow_a_group() {
 }
 
 #[tokio::test]
+async fn strangers_get_totals_without_names() {
+    let cluster = Cluster::start(1).await;
+    let (url, root) = (&cluster.urls()[0], cluster.root().await);
+    root.ok("CREATE NAMESPACE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY, due TIMESTAMPTZ)")
+        .await;
+    for topic in ["hidden.a", "hidden.b"] {
+        root.ok(&format!(
+            "CREATE TOPIC {topic}; ALTER TOPIC {topic} ADD SOURCE hidden.t ON INSERT"
+        ))
+        .await;
+    }
+    root.ok("CREATE TOPIC hidden.c; ALTER TOPIC hidden.c ADD SOURCE hidden.t ON INSERT DELIVER AT (due)").await;
+    root.ok(
+        "INSERT INTO hidden.t SELECT n, now() + interval '1 day' FROM generate_series(1, 3) n(n)",
+    )
+    .await;
+    for (topic, limit) in [("hidden.a", 1), ("hidden.b", 2)] {
+        let body =
+            json!({"topic_id": topic, "group_id": "hidden", "start": "Earliest", "limit": limit});
+        assert_eq!(root.consume(body).await.status, 200);
+    }
+    root.create("prometheus", "service").await;
+    let key = root.create_key("prometheus").await.body["key"].take();
+    let prometheus = root.with_token("prometheus", key.as_str().unwrap());
+    let in_flight = "duet_topic_group_in_flight_messages";
+    let of_b = format!("{in_flight}{{topic=\"hidden.b\",group=\"hidden\",partition=\"0\"}}");
+    let named = shows(&prometheus, url, "the names are shown", |metrics| {
+        metrics.find(&of_b) == Some(2.0)
+    });
+    assert_eq!(named.await.find(in_flight), None);
+
+    root.ok("DROP USER prometheus").await;
+    let mut texts = vec![root.api().text_from(url, "/metrics").await];
+    for stranger in [
+        root.create("ann", "user").await,
+        root.with_token("", "wrong"),
+        prometheus,
+    ] {
+        texts.push(Metrics::text(&stranger, url).await);
+    }
+    for text in texts {
+        assert!(!text.contains("hidden"), "{text}");
+        let totals = Metrics::parse(&text).unwrap();
+        assert_eq!(totals.get(in_flight), 3.0);
+        assert_eq!(totals.get("duet_topic_group_lag_messages"), 6.0);
+        assert_eq!(totals.get("duet_topic_messages_appended_total"), 6.0);
+        assert_eq!(totals.get("duet_topic_group_dead_lettered_total"), 0.0);
+    }
+}
+
+#[tokio::test]
 async fn a_scheduled_message_is_overdue_until_it_is_appended() {
     let mut cluster = Cluster::start(3).await;
-    let (api, root) = (cluster.api(), cluster.root().await);
+    let root = cluster.root().await;
     for sql in [
         "CREATE NAMESPACE m",
         "CREATE TABLE m.t (id INT PRIMARY KEY, due TIMESTAMPTZ)",
@@ -173,7 +219,7 @@ async fn a_scheduled_message_is_overdue_until_it_is_appended() {
     let url = cluster.urls()[alone].clone();
     let overdue = "duet_topic_schedule_overdue_seconds{topic=\"m.events\",table=\"m.t\"}";
     let is_on_time = |metrics: &Metrics| metrics.find(overdue) == Some(0.0);
-    shows(&api, &url, "no message is due", is_on_time).await;
+    shows(&root, &url, "no message is due", is_on_time).await;
 
     // The read ensures that the node has applied the row. Without a quorum, it cannot append.
     for sql in [
@@ -187,12 +233,14 @@ async fn a_scheduled_message_is_overdue_until_it_is_appended() {
         cluster.nodes_mut()[*node].kill9();
     }
     let is_late = |metrics: &Metrics| metrics.get(overdue) >= 1.0;
-    let metrics = shows(&api, &url, "the message is overdue", is_late).await;
+    let metrics = shows(&root, &url, "the message is overdue", is_late).await;
     assert!(metrics.get(overdue) < 60.0, "the unit is seconds");
     let appended = "duet_topic_messages_appended_total{topic=\"m.events\"}";
     assert_eq!(metrics.get(appended), 0.0);
+    let totals = cluster.metrics(alone).await;
+    assert!(totals.get("duet_topic_schedule_overdue_seconds") >= 1.0);
 
     cluster.restart(&others).await;
-    let metrics = shows(&api, &url, "the message is appended", is_on_time).await;
+    let metrics = shows(&root, &url, "the message is appended", is_on_time).await;
     assert_eq!(metrics.get(appended), 1.0);
 }

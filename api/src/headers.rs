@@ -14,6 +14,9 @@ pub const TIMEOUT_MS: &str = "duet-timeout-ms";
 /// Request: milliseconds by which the progress of a background job, of a scan of the state or of
 /// the removal of a voter can extend the deadline. Each step starts the timeout again.
 pub const EXTEND_MS: &str = "duet-extend-ms";
+/// Request: the positive number by which `system.activity` and `pg_cancel_backend` know the SQL
+/// statements of this request.
+pub const PID: &str = "duet-pid";
 /// Request: id of the open transaction in which the SQL statements run.
 pub const TRANSACTION: &str = "duet-transaction";
 /// Request: id of the last event that the client received from a stream.

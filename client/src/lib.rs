@@ -98,6 +98,15 @@ impl Client {
         }
     }
 
+    /// Returns a client whose statements `SELECT pg_cancel_backend(pid)` cancels, unless they
+    /// belong to an open transaction. Choose a random positive number.
+    #[must_use]
+    pub fn with_pid(&self, pid: i32) -> Client {
+        Client {
+            inner: Arc::new(self.inner.with_pid(pid)),
+        }
+    }
+
     /// See [`send::Sender::single_attempts`].
     fn single_attempts(&self, leaves_hung: bool) -> Client {
         Client {

@@ -80,6 +80,8 @@ pub(crate) struct Sender {
     retries: Retries,
     /// See [`Sender::for_polls`].
     is_polling: bool,
+    /// See [`crate::Client::with_pid`].
+    pid: Option<i32>,
 }
 
 /// Adds the body to each attempt of a request. The flag is true if the attempt before it may have
@@ -175,6 +177,7 @@ impl Sender {
             settings,
             retries: Retries::BySender,
             is_polling: false,
+            pid: None,
         }
     }
 
@@ -198,6 +201,13 @@ impl Sender {
         let mut sender = self.clone();
         sender.settings.is_patient = true;
         sender
+    }
+
+    pub fn with_pid(&self, pid: i32) -> Sender {
+        Sender {
+            pid: Some(pid),
+            ..self.clone()
+        }
     }
 
     /// Returns a sender that repeats no request. With `leaves_hung`, every request to a hung node
@@ -364,6 +374,9 @@ impl Sender {
         }
         if let Some(id) = &options.transaction {
             request = request.header(headers::TRANSACTION, id);
+        }
+        if let Some(pid) = self.pid {
+            request = request.header(headers::PID, pid.to_string());
         }
         if let Some(index) = options.min_index {
             request = request.header(headers::MIN_INDEX, index.to_string());

@@ -15,6 +15,7 @@
 mod arrays;
 mod calls;
 mod cancel;
+mod cancel_requests;
 mod connection;
 mod copy;
 mod cursors;

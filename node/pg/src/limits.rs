@@ -19,6 +19,13 @@ pub const PG_MEMORY_MAX_BYTES: usize = 512 * MIB;
 pub const PG_CONNECTION_BYTES: usize = 32 * KIB;
 /// Time after which the request to cancel a write is repeated, if no node was running it yet.
 pub const PG_CANCEL_INTERVAL_MS: u64 = 100;
+/// Maximum number of requests to cancel that a node forwards to the other members at the same time.
+/// Beyond: further ones wait, as connections that have not logged in.
+pub const PG_CANCEL_FORWARDS_MAX: usize = 64;
+/// The same for the requests from one address.
+pub const PG_CANCEL_FORWARDS_PER_ADDRESS_MAX: usize = 16;
+/// Time for that wait and for the responses of the members. Beyond: the request is dropped.
+pub const PG_CANCEL_FORWARD_MAX_MS: u64 = 3_000;
 /// Maximum number of settings that a PostgreSQL connection can change. Beyond: SQLSTATE 54000.
 pub const PG_SETTINGS_MAX: usize = 100;
 /// Number of failed or uncommitted EXECUTE AS that a session keeps for the guard on DROP. Beyond:

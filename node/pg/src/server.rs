@@ -9,8 +9,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures::future::OptionFuture;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
-use pgwire::api::cancel::DefaultCancelHandler;
-use pgwire::api::{ClientInfo, ConnectionManager, PgWireConnectionState};
+use pgwire::api::{ClientInfo, ConnectionManager, NoopHandler, PgWireConnectionState};
 use pgwire::error::{ErrorInfo, PgWireError};
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
@@ -24,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::Sleep;
 use types::limits::FIRST_REQUEST_MAX_MS;
 
+use super::cancel_requests::CancelRequests;
 use super::connection::{Connection, begin_next, limited, next_message};
 use super::copy::Receiver;
 use super::errors;
@@ -62,7 +62,7 @@ pub async fn stopped(stopping: &mut watch::Receiver<bool>) {
 /// Serves the connections of PostgreSQL clients.
 pub struct Server {
     handler: Arc<Handler>,
-    cancel: Arc<DefaultCancelHandler>,
+    cancels: CancelRequests,
 }
 
 impl Server {
@@ -71,11 +71,11 @@ impl Server {
         let connections = Arc::new(ConnectionManager::new());
         Server {
             handler: Arc::new(Handler::new(
-                admission,
+                Arc::clone(&admission),
                 without_tls,
                 Arc::clone(&connections),
             )),
-            cancel: Arc::new(DefaultCancelHandler::new(connections)),
+            cancels: CancelRequests::new(admission, connections),
         }
     }
 
@@ -136,6 +136,7 @@ impl Server {
                 is_idle && matches!(socket.state(), PgWireConnectionState::ReadyForQuery);
             if lock_out.is_none() {
                 lock_out = session.as_deref().and_then(Session::until_locked_out);
+                self.cancels.accept_forwarded();
             }
             let message = tokio::select! {
                 biased;
@@ -162,6 +163,9 @@ impl Server {
                 Some(Err(error)) => return process_error(socket, error, false).await,
             };
             let is_cancel = matches!(message, PgWireFrontendMessage::CancelRequest(_));
+            if let PgWireFrontendMessage::CancelRequest(request) = &message {
+                self.cancels.serve(request, socket.socket_addr().ip()).await;
+            }
             let is_sync = matches!(message, PgWireFrontendMessage::Sync(_));
             let is_last = is_sync || matches!(message, PgWireFrontendMessage::Query(_));
             // After an error, the client's further messages are discarded up to Sync.
@@ -180,7 +184,7 @@ impl Server {
                 Arc::clone(&self.handler),
                 Arc::clone(&self.handler),
                 Arc::new(Receiver),
-                Arc::clone(&self.cancel),
+                Arc::new(NoopHandler),
             );
             let done = done.await;
             let session = socket.session_extensions().get::<Session>();

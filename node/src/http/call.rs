@@ -13,7 +13,7 @@ use service::requests::deadline::Deadline;
 use service::requests::handler::{Handler, OpensStream};
 use service::requests::operation::{ErrorShape, Operation};
 use service::requests::session::ClientSession;
-use service::sql::{Commits, Sql};
+use service::sql::{Commits, Sql, new_request_with_pid};
 use types::limits::{
     AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, BODY_SMALL_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
     IDEMPOTENCY_KEY_MAX_BYTES, SQL_BODY_MAX_BYTES,
@@ -145,13 +145,22 @@ impl Incoming {
                 transaction: self.transaction()?,
                 ..ClientSession::default()
             },
-            request: new_request(),
+            request: self.pid()?.map_or_else(new_request, new_request_with_pid),
             term: None,
             lost_after: None,
             body,
             statement: None,
             files: Bytes::new(),
         })
+    }
+
+    /// Returns the process id that the client has chosen, so that it can cancel the request.
+    fn pid(&self) -> Result<Option<i32>> {
+        let positive = |number: u64| {
+            let pid = i32::try_from(number).ok().filter(|pid| *pid > 0);
+            pid.ok_or_else(|| input(headers::PID, format!("must be from 1 to {}", i32::MAX)))
+        };
+        self.number(headers::PID)?.map(positive).transpose()
     }
 
     /// Returns the trace of the request. An invalid header counts as none, because a fault in

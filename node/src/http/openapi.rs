@@ -403,6 +403,10 @@ fn parameters(operation: &Operation, route: &Route) -> Vec<Parameter> {
         let transaction = "Id of the open transaction in which the statements run. COMMIT and \
                            ROLLBACK end it. COMMIT can be repeated if its response was lost.";
         parameters.push(header(headers::TRANSACTION, transaction, string()));
+        let pid = "A random number by which `pg_cancel_backend` can cancel the request, unless it \
+                   belongs to an open transaction.";
+        let pids = number().minimum(Some(1)).maximum(Some(i32::MAX));
+        parameters.push(header(headers::PID, pid, pids));
         let trace = "The trace of the request (W3C Trace Context). Each message that the \
                      statements create keeps it. An invalid value is ignored.";
         parameters.push(header(headers::TRACEPARENT, trace, string()));

@@ -2,6 +2,7 @@
 
 mod activity;
 mod bench;
+mod cancels;
 mod console;
 mod deploy;
 mod doctor;

@@ -1,5 +1,5 @@
 //! Cancels a write that commits on its own. Only the node that runs it knows whether it has been
-//! proposed, so the session asks that node and waits for the outcome.
+//! proposed or has started a job, so the session asks that node and waits for the outcome.
 
 use std::pin::Pin;
 use std::time::Duration;

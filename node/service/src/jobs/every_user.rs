@@ -7,11 +7,14 @@ use std::time::{Duration, Instant};
 
 use sql::{Found, OwnersStep};
 use types::job::{Job, JobWork};
+use types::limits::DEADLINE_MAX_MS;
 use types::{Error, ErrorCode};
 
+use super::cancels::is_cancel;
 use super::{JobService, PAUSE_DIVISOR, PROPOSE_TIMEOUT};
 use crate::limits::{JOB_STEP_OWNERS_MAX, JOB_TURN_MS};
 use crate::requests::call::CallFailure;
+use crate::requests::deadline::Deadline;
 use crate::upkeep::driver::Task;
 
 impl JobService {
@@ -84,7 +87,14 @@ impl JobService {
             return Ok(None);
         };
         let began = Instant::now();
-        let owners = match write(Arc::clone(&found.record), step).await {
+        let step_deadline = Deadline::from(began + Duration::from_millis(DEADLINE_MAX_MS));
+        let written = tokio::select! {
+            biased;
+            written = write(Arc::clone(&found.record), step) => written,
+            // The step of a cancelled job cannot commit, and must not keep its locks.
+            Ok(_) = self.wait_for_end(step.job, false, &step_deadline) => return Ok(None),
+        };
+        let owners = match written {
             Ok(()) if began.elapsed() > Duration::from_millis(JOB_TURN_MS) => step.owners / 2,
             Ok(()) => step.owners * 2,
             // Only a step with one owner shows whose statement fails.
@@ -112,10 +122,6 @@ impl JobService {
         let envelope = sql::skip_owner(found, owner, error, now)?.into_envelope(term);
         self.consensus.propose(envelope, deadline).await.map(drop)
     }
-}
-
-fn is_cancel(error: &Error) -> bool {
-    error.state == types::SqlState::Cancelled && !error.retryable()
 }
 
 /// Returns true if another attempt would fail too. A step has had the longest deadline.

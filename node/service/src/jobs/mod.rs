@@ -1,7 +1,8 @@
 //! Background jobs: the leader runs their steps, and requests wait until they end.
 //!
 //! The state holds everything about a job, so the next leader continues it. Each step is one log
-//! entry. A job continues when its client disconnects.
+//! entry. A job continues when its client disconnects, but ends when its statement is
+//! cancelled (`cancels.rs`).
 //!
 //! The next step is prepared while the last one is being replicated, if the job allows it
 //! ([`ReadAhead`]). While others write to the log, a pause follows each step. Otherwise there is no
@@ -9,6 +10,7 @@
 //!
 //! [`expiry`] removes the rows of tables with a TTL.
 
+pub(crate) mod cancels;
 mod cron;
 mod every_user;
 mod expiry;

@@ -10,11 +10,13 @@ use crate::cluster::{
     AddMember, ClusterHealth, ClusterStatus, Doctor, Drain, Promote, RemoveMember, Snapshot,
     TransferLeader,
 };
+use crate::jobs::cancels::CancelJob;
 use crate::live::Follow;
 use crate::requests::call::{Call, CallFailure, Reply};
 use crate::requests::handler::{CallContext, ClientRequest, Handler, Request, Schemas, schemas};
 use crate::requests::operation::Operation;
 use crate::requests::services::Services;
+use crate::sql::connections::CancelConnection;
 use crate::sql::{
     Append, BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Inspect, Sql,
 };
@@ -76,6 +78,8 @@ pub static ALL: &[Entry] = &[
     entry::<ListKeys>(),
     entry::<RevokeKey>(),
     internal::<Inspect>(),
+    internal::<CancelJob>(),
+    internal::<CancelConnection>(),
     entry::<Doctor>(),
     internal::<AckAndClaim>(),
 ];

@@ -3,6 +3,7 @@
 use crate::auth::AuthService;
 use crate::cluster::ClusterService;
 use crate::files::FileService;
+use crate::jobs::JobService;
 use crate::live::LiveService;
 use crate::sql::SqlService;
 use crate::state::backup::BackupService;
@@ -32,6 +33,12 @@ pub struct Services {
 impl AsRef<SqlService> for Services {
     fn as_ref(&self) -> &SqlService {
         &self.sql
+    }
+}
+
+impl AsRef<JobService> for Services {
+    fn as_ref(&self) -> &JobService {
+        self.sql.jobs()
     }
 }
 

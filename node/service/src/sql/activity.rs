@@ -4,31 +4,31 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use raft::RequestId;
 use sql::Statement;
 use sql::query::{ActivityRow, ActivityScope};
 use tokio::task::futures::TaskLocalFuture;
 use types::ids::{NodeId, WallTimeUs};
 use types::limits::NAME_MAX_BYTES;
-use types::{Error, Result, SqlState};
+use types::{Error, Result};
 
 use super::BoundStatement;
 use super::trees::Trees;
 use crate::auth::access::locked_out;
+use crate::jobs::cancels::cancelled_by_user;
 use crate::limits::{
     ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
 };
 use crate::requests::call::{Call, new_request};
+use crate::requests::handler::Calls;
 use crate::sql::counted::RequestCounts;
-
-/// PostgreSQL's text for a cancelled statement.
-const CANCELLED: &str = "canceling statement due to user request";
 
 /// Returns the process id of a call: that of its PostgreSQL connection. Over HTTP, it is derived
 /// from the id of the open transaction, or of the request.
@@ -43,6 +43,13 @@ pub(super) fn pid_of(call: &Call, transaction: Option<&str>) -> i32 {
 /// Returns the process id for a ULID, whose last bytes are random.
 fn pid_from([.., a, b, c, d]: [u8; 16]) -> i32 {
     (i32::from_be_bytes([a, b, c, d]) & i32::MAX).max(1)
+}
+
+/// Returns a unique id for a new HTTP request, which then has this positive process id.
+pub fn new_request_with_pid(pid: i32) -> RequestId {
+    let mut request = new_request();
+    request[12..].copy_from_slice(&pid.to_be_bytes());
+    request
 }
 
 /// Returns a duration in milliseconds.
@@ -74,6 +81,9 @@ struct Listed {
     counts: Arc<RequestCounts>,
     /// The error that ends the request, once it is cancelled.
     cancellation: OnceLock<Box<Error>>,
+    /// Set if a user has cancelled the request. Through it the request ends its background job,
+    /// even if another node leads by then.
+    cancel_calls: OnceLock<Arc<dyn Calls>>,
     waker: AtomicWaker,
     /// True if only a thread is left, which was told to stop.
     has_ended: AtomicBool,
@@ -119,8 +129,8 @@ impl Listing {
 /// A request that has not ended.
 pub(super) struct Running {
     entry: Arc<Entry>,
-    /// True if the current statement may have been proposed.
-    is_committing: AtomicBool,
+    /// Number of the current statement's proposals that may take effect.
+    commits: AtomicU32,
 }
 
 impl Activity {
@@ -153,12 +163,13 @@ impl Activity {
             started_at: now,
             counts: Arc::default(),
             cancellation: OnceLock::new(),
+            cancel_calls: OnceLock::new(),
             waker: AtomicWaker::new(),
             has_ended: AtomicBool::new(false),
         });
         Ok(Running {
             entry,
-            is_committing: AtomicBool::new(false),
+            commits: AtomicU32::new(0),
         })
     }
 
@@ -182,6 +193,7 @@ impl Activity {
                 started_at: started_at.try_into().unwrap_or(WallTimeUs::MAX),
                 counts: Arc::default(),
                 cancellation: OnceLock::new(),
+                cancel_calls: OnceLock::new(),
                 waker: AtomicWaker::new(),
                 has_ended: AtomicBool::new(true),
             })
@@ -213,12 +225,13 @@ impl Activity {
     }
 
     /// Cancels the requests with this process id. Returns false if there is none.
-    pub fn cancel(&self, pid: i32, scope: &ActivityScope) -> bool {
+    pub fn cancel(&self, pid: i32, scope: &ActivityScope, calls: &dyn Calls) -> bool {
         let mut is_found = false;
         for listed in self.0.running.lock().values() {
             let has_ended = listed.has_ended.load(Ordering::Relaxed);
             if listed.pid == pid && !has_ended && scope.includes(&listed.user) {
-                listed.cancel(SqlState::Cancelled.failed(CANCELLED));
+                listed.cancel_calls.get_or_init(|| calls.detached());
+                listed.cancel(cancelled_by_user());
                 is_found = true;
             }
         }
@@ -318,24 +331,48 @@ impl Running {
         Canceller(Arc::downgrade(&self.entry.listed))
     }
 
-    /// Notes that the current statement is about to be proposed. It cannot be cancelled any more,
-    /// because its client could not tell whether it was committed.
+    /// Notes that the current statement is about to be proposed. A cancel does not interrupt it any
+    /// more, because its client could not tell whether it was committed.
     pub fn begin_commit(&self) {
-        self.is_committing.store(true, Ordering::Relaxed);
+        self.commits.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Waits until the request is cancelled, and returns its error. Call this for each statement,
+    /// Undoes [`Running::begin_commit`], because the proposal has had no effect.
+    pub fn abandon_commit(&self) {
+        self.commits.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Returns the error of a cancel that may interrupt the current statement.
+    pub fn check(&self) -> Result<()> {
+        match self.entry.listed.cancellation.get() {
+            Some(error) if self.commits.load(Ordering::Relaxed) == 0 => Err(Error::clone(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until [`Running::check`] fails, and returns its error. Call this for each statement,
     /// in the task that runs the statement.
     pub fn cancelled(&self) -> impl Future<Output = Error> {
-        self.is_committing.store(false, Ordering::Relaxed);
-        poll_fn(|context| {
+        self.commits.store(0, Ordering::Relaxed);
+        self.interrupted()
+    }
+
+    /// Same as [`Running::cancelled`], for a part of the current statement.
+    pub fn interrupted(&self) -> impl Future<Output = Error> {
+        self.until(|| self.check().err())
+    }
+
+    /// Waits until a user cancels the request, even after [`Running::begin_commit`]. Returns the
+    /// way to the leader. Call this in the task that runs the statement.
+    pub fn cancelled_by_user(&self) -> impl Future<Output = Arc<dyn Calls>> {
+        self.until(|| self.entry.listed.cancel_calls.get().cloned())
+    }
+
+    /// Waits until `found` returns a value, which only a cancel can cause.
+    fn until<T>(&self, found: impl Fn() -> Option<T>) -> impl Future<Output = T> {
+        poll_fn(move |context| {
             self.entry.listed.waker.register(context.waker());
-            match self.entry.listed.cancellation.get() {
-                Some(error) if !self.is_committing.load(Ordering::Relaxed) => {
-                    Poll::Ready(Error::clone(error))
-                }
-                _ => Poll::Pending,
-            }
+            found().map_or(Poll::Pending, Poll::Ready)
         })
     }
 }

@@ -86,8 +86,8 @@ impl Handler for Inspect {
         let mut inspected = Inspected::default();
         match cancel {
             Some(pid) => {
-                inspected.is_cancelled =
-                    service.activity.cancel(pid, &scope) || service.open.end_idle(pid, &scope);
+                inspected.is_cancelled = service.activity.cancel(pid, &scope, context.calls)
+                    || service.open.end_idle(pid, &scope);
             }
             None if wake_ups => inspected.wake_ups = service.topics.wake_up_status(),
             None if unlisted => {

@@ -18,6 +18,7 @@ mod allow_list;
 mod append;
 mod batch;
 mod commits;
+pub mod connections;
 mod consume;
 mod context;
 pub(crate) mod counted;
@@ -79,6 +80,7 @@ use crate::requests::counters::Metrics;
 use crate::state::consensus::{Consensus, View};
 use crate::topics::TopicService;
 
+pub use self::activity::new_request_with_pid;
 pub use self::append::Append;
 pub use self::commits::Commits;
 pub use self::describe::{Describe, DescribeRequest, Described};
@@ -115,6 +117,7 @@ pub struct SqlService {
     /// Threads for results that are sent while the query runs.
     streams: StatementThreads,
     activity: Activity,
+    connections: connections::OwnConnections,
     open: OpenTransactions,
     /// The memory for the batches that [`forecast`] keeps.
     forecasts: Shares,
@@ -165,6 +168,7 @@ impl SqlService {
             streams: threads.for_streams(),
             threads: Arc::new(threads),
             activity,
+            connections: connections::OwnConnections::new(),
             open: OpenTransactions::new(locks.clone(), spills.clone(), roles.clone()),
             forecasts: Shares::new(FORECASTS_MAX_BYTES),
             spills,

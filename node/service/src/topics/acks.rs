@@ -251,7 +251,7 @@ impl TopicService {
                 commands: vec![Command::from(build(&topic)?)],
                 idempotency: idempotency_of(call, &reply.body.json()),
             };
-            let proposed = self.propose_with_next(None, envelope, next, call);
+            let proposed = self.propose_with_next(None, envelope, next, call, || Ok(()));
             let (index, outcome, claimed) = proposed.await?;
             match outcome {
                 Outcome::Applied(_) => {

@@ -64,6 +64,7 @@ impl TopicService {
         mut envelope: Envelope,
         next: Option<&ClaimRequest>,
         call: &Call,
+        confirm: impl FnOnce() -> Result<()>,
     ) -> Result<(LogIndex, Outcome, Option<Claimed>), CallFailure> {
         let caller = call.caller()?;
         let added = match (next, &spill) {
@@ -71,12 +72,13 @@ impl TopicService {
             _ => None,
         };
         let Some((topic, claim)) = added else {
-            let proposed = self
-                .consensus
-                .propose_after(spill, envelope, call.deadline.at());
+            let proposed =
+                self.consensus
+                    .propose_after(spill, envelope, call.deadline.at(), confirm);
             let (index, outcome) = proposed.await?;
             return Ok((index, outcome, None));
         };
+        confirm()?;
         let (index, outcome, won) = self
             .propose_claim(&claim, envelope, call.deadline.at())
             .await?;

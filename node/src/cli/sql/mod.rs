@@ -4,6 +4,7 @@ mod commands;
 mod complete;
 pub(super) mod copies;
 mod describe;
+mod interrupts;
 mod pager;
 mod prompt;
 mod session;
@@ -66,13 +67,25 @@ pub async fn run(args: SqlArgs) -> Result<(), CliError> {
         return prompt::run(session).await;
     }
     session.fit_terminal();
-    let scripts = match args.file {
-        Some(path) => return session.run_file(&path).await,
-        None if args.commands.is_empty() => vec![read_file(Path::new("-"), args.encoding)?],
-        None => args.commands,
+    // Read the input first, because Ctrl-C must still end the program while it waits for that.
+    let file = match &args.file {
+        Some(path) => Some((path, read_file(path, args.encoding)?)),
+        None => None,
     };
-    for script in scripts {
-        session.run_script(script).await?;
-    }
-    Ok(())
+    let scripts = match file.is_none() && args.commands.is_empty() {
+        true => vec![read_file(Path::new("-"), args.encoding)?],
+        false => args.commands,
+    };
+    let (interrupts, client) = (session.interrupts.clone(), session.client.clone());
+    let statements = async {
+        if let Some((path, text)) = file {
+            return session.run_file(path, text).await;
+        }
+        for script in scripts {
+            session.run_script(script).await?;
+        }
+        Ok(())
+    };
+    let done = interrupts.watch(&client, statements).await?;
+    done.unwrap_or_else(|| Err(interrupts::interrupted()))
 }

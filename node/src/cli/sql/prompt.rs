@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::complete::{Names, PromptHelper};
 use super::pager::Screen;
@@ -42,19 +41,13 @@ pub async fn run(mut session: Session) -> Result<(), CliError> {
             Line::Interrupted => typed = Typed::default(),
             Line::End => break,
         }
-        // Ctrl-C ends the statement, not the program. Listen for it only now, so that an earlier
-        // Ctrl-C does not end this statement.
-        let mut interrupts = signal(SignalKind::interrupt())?;
-        let quit = tokio::select! {
-            biased;
-            quit = typed.run(&mut session) => quit,
-            _ = interrupts.recv() => {
-                eprintln!("\nInterrupted. The statement may still take effect.");
-                typed.open = None;
-                typed.text.clear();
-                false
-            }
-        };
+        // Ctrl-C ends the statement, not the program.
+        let (interrupts, client) = (session.interrupts.clone(), session.client.clone());
+        let quit = interrupts.watch(&client, typed.run(&mut session)).await? == Some(true);
+        if interrupts.has_arrived() {
+            typed.open = None;
+            typed.text.clear();
+        }
         if typed.open.is_none() {
             typed.remember(&mut editor);
         }
@@ -102,7 +95,9 @@ impl Typed {
                 Ok(Remaining::Unfinished(open)) => self.open = Some(open),
                 Err(error) => {
                     terminal::report(error);
-                    continue;
+                    if !session.interrupts.has_arrived() {
+                        continue;
+                    }
                 }
             }
             return false;

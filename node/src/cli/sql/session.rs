@@ -9,6 +9,7 @@ use client::{Answer, Client, RequestOptions};
 use encoding_rs::Encoding;
 
 use super::commands::{Command, Expanded, HELP};
+use super::interrupts::{Interrupts, interrupted};
 use super::pager::{self, Screen};
 use super::split::{self, Open, Piece, Request};
 use super::{copies, describe};
@@ -44,6 +45,7 @@ enum NextStep {
 pub struct Session {
     pub client: Client,
     pub namespace: Option<String>,
+    pub interrupts: Interrupts,
     /// The terminal, if it receives the results.
     pub screen: Option<Screen>,
     /// True if a statement may have changed the names for completion.
@@ -66,6 +68,7 @@ impl Session {
         Session {
             client,
             namespace: None,
+            interrupts: Interrupts::default(),
             screen: None,
             defined: false,
             encoding: None,
@@ -88,9 +91,8 @@ impl Session {
         self.expanded = Expanded::Auto;
     }
 
-    /// Runs the script in a file. An error names the line in the file.
-    pub async fn run_file(&mut self, path: &Path) -> Result<(), CliError> {
-        let text = read_file(path, self.encoding)?;
+    /// Runs the text of a file. An error names the line in the file.
+    pub async fn run_file(&mut self, path: &Path, text: String) -> Result<(), CliError> {
         let done = self.run_script(text.clone()).await;
         done.map_err(|error| {
             if text.lines().take(3).any(|line| line == DUMP_TITLE) {
@@ -165,8 +167,8 @@ impl Session {
     }
 
     async fn run_request(&mut self, request: Request, how: Expanded) -> Result<(), CliError> {
-        let began = Instant::now();
-        let (client, namespace) = (&self.client, self.namespace.clone());
+        let (began, in_flight) = (Instant::now(), self.interrupts.begin(&self.client)?);
+        let (client, namespace) = (&in_flight.client, self.namespace.clone());
         let options = RequestOptions::default();
         let sent = copies::execute(client, &request.text, namespace, &options, &mut self.script);
         let answer = sent.await;
@@ -265,7 +267,10 @@ impl Session {
                 let now = if self.timing { "on" } else { "off" };
                 writeln!(io::stdout(), "Timing is {now}.")?;
             }
-            Command::Include(path) => self.run_file(&path).await?,
+            Command::Include(path) => {
+                self.run_file(&path, read_file(&path, self.encoding)?)
+                    .await?;
+            }
         }
         Ok(NextStep::Continue(query.to_owned()))
     }
@@ -304,6 +309,9 @@ impl Session {
             writeln!(io::stdout(), "{now} (every {}s)\n", interval.as_secs_f64())?;
             self.run_again(text, self.expanded).await?;
             writeln!(io::stdout())?;
+            if self.interrupts.has_arrived() {
+                return Err(interrupted());
+            }
             tokio::time::sleep(interval).await;
         }
     }

@@ -62,7 +62,12 @@ impl Committer<'_, '_> {
         drop(in_flight);
 
         let results = self.conclude(unit, planned, outcome, turn).await?;
-        service.jobs.wait_for_fills(&defined, &call.deadline).await;
+        // The unit is committed, so a cancel only ends the wait.
+        tokio::select! {
+            biased;
+            () = service.jobs.wait_for_fills(&defined, &call.deadline) => {}
+            _ = self.cx.running.cancelled_by_user() => {}
+        }
         Ok(results)
     }
 
@@ -84,7 +89,15 @@ impl Committer<'_, '_> {
         predicted: Option<(Bytes, Bytes)>,
     ) -> Step<Result<Planned, Unplanned>> {
         let Some(row) = predicted else {
-            return Ok(self.plan(view, unit).await);
+            return Ok(tokio::select! {
+                biased;
+                planned = self.plan(view, unit) => planned,
+                // The attempt goes on, because an earlier one may have started a job.
+                error = self.cx.running.interrupted() => {
+                    let (at, audits) = (unit.first, Vec::new());
+                    Err(Unplanned { at, error, audits })
+                }
+            });
         };
         let planned = Box::pin(self.plan_predicted(view, row, unit)).await;
         planned.map(Ok).ok_or(Stop::Outdated)
@@ -154,14 +167,15 @@ impl Committer<'_, '_> {
                 // a job.
                 (*turn, self.write_locks) = (None, None);
                 if let (true, Some(job)) = (planned.continues, planned.job) {
-                    let prepared = Box::pin(self.finish_job(job, Vec::new())).await;
+                    let prepared = Box::pin(self.finish_job(unit, job, Vec::new())).await;
                     prepared.map_err(|error| unit.failed(error))?;
+                    // The preparation is committed, so a cancel can only end the next job.
                     return Err(Stop::Outdated);
                 }
                 let filled =
                     steps::fill_in(self.cx, unit.first, &applied.results, &mut planned.results);
                 filled.map_err(|error| unit.failed(error.maybe_applied()))?;
-                self.applied(planned, &applied).await
+                self.applied(unit, planned, &applied).await
             }
             Outcome::Replayed(replayed) => self.replayed(&replayed, unit),
             Outcome::Rejected(Rejection::Refused { command, error }) => {
@@ -173,6 +187,7 @@ impl Committer<'_, '_> {
                 // This node has applied the rejection, so the next snapshot includes the
                 // conflicting write.
                 debug_assert!(self.cx.service.consensus.raft().applied() >= index);
+                self.cx.running.abandon_commit();
                 return Err(Stop::Conflict { key });
             }
         };
@@ -192,10 +207,12 @@ impl Committer<'_, '_> {
             .and_then(|turn| turn.value_in(planned.changes()));
         let value = value.filter(|_| planned.is_plain_write());
         let envelope = self.envelope(planned, term, last)?;
-        self.cx.running.begin_commit();
+        let running = self.cx.running;
+        let confirm = || running.check().map(|()| running.begin_commit());
         let (topics, spill) = (&self.cx.service.topics, planned.spill.take());
         let next = self.next;
-        let mut proposed = pin!(topics.propose_with_next(spill, envelope, next, self.cx.call));
+        let mut proposed =
+            pin!(topics.propose_with_next(spill, envelope, next, self.cx.call, confirm));
         // The first poll queues the envelope, which must come before that of the next writer.
         let ended = value
             .as_ref()
@@ -214,12 +231,17 @@ impl Committer<'_, '_> {
 
     /// Returns the results of a unit that was applied. If it has started a background job, this
     /// waits for the job first.
-    async fn applied(&self, planned: Planned, applied: &Applied) -> Result<Vec<StatementResult>> {
+    async fn applied(
+        &self,
+        unit: &Unit<'_>,
+        planned: Planned,
+        applied: &Applied,
+    ) -> Result<Vec<StatementResult>> {
         let messages = appended(&applied.results);
         let mut results = planned.results;
         let (index, results) = match planned.job {
             Some(job) if !self.leaves_to(job, &mut results).await? => {
-                Box::pin(self.finish_job(job, results)).await?
+                Box::pin(self.finish_job(unit, job, results)).await?
             }
             _ => (applied.index, results),
         };

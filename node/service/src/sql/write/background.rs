@@ -1,13 +1,17 @@
 //! Statements that start background jobs, and statements that must wait for one.
 
+use std::pin::pin;
+
 use sql::Statement;
-use types::Result;
+use sql::statement::TableChange;
 use types::ids::{JobId, LogIndex};
+use types::job::JobState;
+use types::{Error, Result};
 use wire::results::ResultSet;
 
 use super::contention::Turn;
 use super::{Committer, Planned, Unit, Unplanned};
-use crate::jobs;
+use crate::jobs::{self, cancels};
 use crate::state::consensus::View;
 
 impl Committer<'_, '_> {
@@ -34,7 +38,8 @@ impl Committer<'_, '_> {
         let other = planned.as_ref().ok().and_then(|planned| planned.waits_for);
         // An earlier attempt of this request may have started a job. The new plan is then wrong: it
         // finds that the index exists, or creates another one under another name.
-        let once = match other.is_some() || unit.statements.iter().any(starts_job) {
+        let is_cancelled = self.cx.running.check().is_err();
+        let once = match other.is_some() || is_cancelled || unit.statements.iter().any(starts_job) {
             true => self.idempotency(&[], last),
             false => None,
         };
@@ -54,24 +59,62 @@ impl Committer<'_, '_> {
         {
             return Ok(false);
         }
-        let ended = jobs
-            .wait_for_end(job, own.is_some(), &self.cx.call.deadline)
-            .await;
-        let ended = ended.map_err(|mut error| {
-            error.maybe_applied = own.is_some();
-            error
-        })?;
-        match ended.filter(|_| own.is_some()) {
-            Some(found) => jobs::partial_failure(&found.record).map_or(Ok(true), Err),
-            None => Ok(true),
+        if own.is_some() {
+            return Box::pin(self.rejoin_job(unit, job)).await.map(|()| true);
         }
+        let ended = jobs.wait_for_end(job, false, &self.cx.call.deadline).await;
+        ended.map(|_| true).map_err(|error| Error {
+            maybe_applied: false,
+            ..error
+        })
+    }
+
+    /// Waits for the job that an earlier attempt of this request has started. Without an error, the
+    /// unit must be planned again, and then finds its stored results if the job has succeeded.
+    async fn rejoin_job(&self, unit: &Unit<'_>, job: JobId) -> Result<()> {
+        let (jobs, running) = (&self.cx.service.jobs, self.cx.running);
+        running.begin_commit();
+        let ended = jobs.wait_for_end(job, true, &self.cx.call.deadline);
+        let ended = self.cancellable(job, ended).await;
+        match ended.map_err(Error::maybe_applied)? {
+            Some(found) if found.record.state == JobState::Done => return Ok(()),
+            Some(found) => {
+                let cancel = found.record.state.error().filter(cancels::is_cancel);
+                if let Some(error) = cancel.or_else(|| jobs::partial_failure(&found.record)) {
+                    return Err(with_lasting_change(unit, error));
+                }
+            }
+            None => {}
+        }
+        running.abandon_commit();
+        Ok(())
+    }
+
+    /// Returns the result of a `wait` for the unit's own job. A user's cancel ends the job, and
+    /// thereby the wait.
+    async fn cancellable<T>(&self, job: JobId, wait: impl Future<Output = T>) -> T {
+        let mut wait = pin!(wait);
+        let cancel = async {
+            let calls = self.cx.running.cancelled_by_user().await;
+            Box::pin(cancels::request(job, calls)).await;
+        };
+        tokio::select! {
+            biased;
+            ended = &mut wait => return ended,
+            () = cancel => {}
+        }
+        wait.await
     }
 
     /// Waits if a job fills an index of texts or vectors. Returns true and adds a notice if it
     /// outlasts the request, which then succeeds, because searches work without the index.
     pub(super) async fn leaves_to(&self, job: JobId, results: &mut [ResultSet]) -> Result<bool> {
         let jobs = &self.cx.service.jobs;
-        let is_left = Box::pin(jobs.fills_for_long(job, &self.cx.call.deadline)).await?;
+        let is_left = tokio::select! {
+            biased;
+            _ = self.cx.running.cancelled_by_user() => false,
+            is_left = Box::pin(jobs.fills_for_long(job, &self.cx.call.deadline)) => is_left?,
+        };
         if let Some(result) = results.last_mut().filter(|_| is_left) {
             let notice =
                 format!("job {job} is still filling the index; system.jobs shows the result");
@@ -84,13 +127,44 @@ impl Committer<'_, '_> {
     /// results.
     pub(super) async fn finish_job(
         &self,
+        unit: &Unit<'_>,
         job: JobId,
         results: Vec<ResultSet>,
     ) -> Result<(LogIndex, Vec<ResultSet>)> {
         let jobs = &self.cx.service.jobs;
         jobs.wake();
-        let done = jobs.wait_for_success(job, &self.cx.call.deadline).await?;
+        let done = jobs.wait_for_success(job, &self.cx.call.deadline);
+        let done = self.cancellable(job, done).await;
+        let done = done.map_err(|error| with_lasting_change(unit, error))?;
         let own = jobs::result(&done.record)?;
         Ok((done.version.index, own.map_or(results, |own| vec![own])))
+    }
+}
+
+/// Adds to the error of a cancelled job what the unit has committed when it started the job.
+fn with_lasting_change(unit: &Unit<'_>, mut error: Error) -> Error {
+    let lasting = unit.statements.iter().find_map(lasting_change);
+    if let Some(change) = lasting.filter(|_| cancels::is_cancel(&error)) {
+        error.message = format!("{}; {change}", error.message);
+        error.maybe_applied = true;
+    }
+    error
+}
+
+/// Returns the change of a statement that stays if its job is cancelled. Other clients may already
+/// rely on it.
+fn lasting_change(statement: &Statement) -> Option<&'static str> {
+    match statement {
+        Statement::AlterTable(alter) => match &alter.changes[..] {
+            [TableChange::Add { constraints, .. }] if !constraints.is_empty() => {
+                Some("the new column stays, without its UNIQUE constraint")
+            }
+            [TableChange::RowSecurity(true)] => Some("row-level security stays enabled"),
+            _ => None,
+        },
+        Statement::Do(block) => block
+            .has(&|inner| lasting_change(inner).is_some())
+            .then_some("a new column or row-level security stays, without its index"),
+        _ => None,
     }
 }

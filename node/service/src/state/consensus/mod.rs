@@ -151,21 +151,26 @@ impl Consensus {
         envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
-        self.propose_after(None, envelope, deadline).await
+        self.propose_after(None, envelope, deadline, || Ok(()))
+            .await
     }
 
     /// Same as [`Consensus::propose`]. The plans in `spill` come before those of the envelope.
+    /// `confirm` can still refuse the proposal after a large envelope was staged. Until then,
+    /// dropping the future has no effect either.
     pub async fn propose_after(
         &self,
         spill: Option<Spill>,
         mut envelope: Envelope,
         deadline: Instant,
+        confirm: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
         let charge = match self.admit(spill.as_ref(), &envelope, deadline).await? {
             Admission::Propose(charge) => charge,
             Admission::Skip(applied) => return Ok((applied.index, Outcome::Applied(applied))),
         };
         let staging = self.stage(spill, &mut envelope, deadline).await?;
+        confirm()?;
         let refundable = charge.filter(|_| envelope.staged.is_none());
         let proposed = self.raft.propose_before(envelope, deadline).await;
         self.settle(refundable, &proposed);

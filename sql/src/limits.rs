@@ -118,6 +118,9 @@ pub const CHECKS_MAX: usize = 64;
 /// Maximum number of grants. All privileges of one user or role on one object count as one grant.
 /// Beyond: 400 `INVALID_INPUT`.
 pub const GRANTS_MAX: usize = 10_000;
+/// Maximum number of the remaining rights that the warnings or the error of a REVOKE name. Further
+/// ones are left out.
+pub const REMAINING_RIGHTS_MAX: usize = 20;
 /// Maximum number of policies of a table. Beyond: 400 `INVALID_INPUT`.
 pub const POLICIES_MAX: usize = 64;
 /// Maximum number of triggers of a table. Beyond: 400 `INVALID_INPUT`.

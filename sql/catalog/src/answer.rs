@@ -82,6 +82,18 @@ impl Answer {
         self.with_message(&notice)
     }
 
+    /// Adds a notice with the level `WARNING`.
+    #[must_use]
+    pub fn with_warning(mut self, warning: String) -> Answer {
+        if let Answer::Done {
+            notices, levels, ..
+        } = &mut self
+        {
+            levels.insert(notices.len(), "WARNING".to_owned());
+        }
+        self.with_notice(warning)
+    }
+
     /// Adds a part to the message.
     #[must_use]
     pub fn with_message(mut self, part: &str) -> Answer {

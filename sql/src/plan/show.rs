@@ -17,6 +17,7 @@ use types::schema::{INDEXED_EXPRESSION, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
+use super::accounts::remaining::refuse_role;
 use super::context::{Context, failed, no_column, no_namespace, not_found};
 use super::schema::{column_sequences, indexes, owner};
 
@@ -86,6 +87,7 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
             let found = context.catalog().namespace(context.snapshot(), name)?;
             found.is_none().then(|| no_namespace(name))
         }
+        NamedObject::Revoked(grantee, least) => return refuse_role(context, grantee, *least),
     };
     missing.map_or(Ok(()), |missing| Err(missing.into()))
 }

@@ -16,7 +16,7 @@ use sql_query::definitions::policies::Naming;
 use sql_query::definitions::topics::{as_table, command_of, kind_of};
 use types::command::NO_TABLE;
 use types::grant::Grantee;
-use types::schema::{Policy, Predicate};
+use types::schema::{Policy, Predicate, Role};
 
 use super::objects::{NewTable, Objects};
 
@@ -75,6 +75,31 @@ impl Objects<'_> {
         Ok(policies)
     }
 
+    /// Returns the policy without its grantees above the role `user`. It has no effect on them, and
+    /// CREATE POLICY refuses them. If no grantee remains, its conditions decide nothing.
+    fn without_exempt(&self, original: &Policy) -> Result<Policy> {
+        let mut policy = original.clone();
+        policy.grantees.clear();
+        for grantee in &original.grantees {
+            let role = match grantee {
+                Grantee::Role(role) => Some(*role),
+                Grantee::User(name) => {
+                    (self.catalog.user(self.read, name)?).map(|of| of.record.role)
+                }
+            };
+            if role <= Some(Role::User) {
+                policy.grantees.push(grantee.clone());
+            }
+        }
+        if policy.grantees.is_empty() {
+            policy.grantees.push(Grantee::Role(Role::User));
+            for condition in policy.using.iter_mut().chain(&mut policy.check) {
+                *condition = Predicate::Expr(original.is_restrictive.to_string());
+            }
+        }
+        Ok(policy)
+    }
+
     /// Returns true if a policy may admit more rows as long as another new table lacks some of its
     /// policies, as `NOT IN` does.
     fn needs_hidden_rows(&self, own: &NewTable, policy: &Policy) -> bool {
@@ -87,6 +112,7 @@ impl Objects<'_> {
     }
 
     fn policy(&self, own: &NewTable, policy: &Policy, needs: Range<usize>) -> Result<NewPolicy> {
+        let policy = &self.without_exempt(policy)?;
         let named = (Arc::clone(&own.original), own.name.clone());
         let mut tables = BTreeMap::from([(own.original.id, named)]);
         for id in policy.sources() {

@@ -17,4 +17,8 @@ pub struct UserSettings {
     /// The role of a dropped account of this name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_role: Option<Role>,
+    /// True from a DROP USER that found a topic until PURGE. The name cannot get an account, which
+    /// would get the answers to the messages of the dropped one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_reserved: bool,
 }

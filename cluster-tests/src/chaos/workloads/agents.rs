@@ -216,7 +216,7 @@ impl Agent {
             if !is_published {
                 continue;
             }
-            let (started, sql) = (Instant::now(), format!("DROP USER {user} PURGE"));
+            let (started, sql) = (Instant::now(), format!("DROP USER IF EXISTS {user} PURGE"));
             self.retry("purge", job, &sql).await;
             self.facts().purged.push(job);
             let pause = PURGE_BREAK.max(started.elapsed() * PURGE_BREAK_FACTOR);

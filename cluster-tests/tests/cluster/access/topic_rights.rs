@@ -61,12 +61,13 @@ async fn a_grant_to_all_users_shows_no_rows_of_others() {
         assert_eq!(events.next().await.unwrap().data["offset"], offset);
     }
 
-    own.given(&["DROP USER {ns}_alice"]).await;
-    let namesake = own.root.create(&own.sql("{ns}_alice"), "user").await;
-    assert_eq!(count(&own, &namesake).await, 1);
-    own.given(&["GRANT CONSUME ON TOPIC {ns}.out TO {ns}_alice"])
+    own.given(&["EXECUTE AS USER '{ns}_carl' (INSERT INTO {ns}.t VALUES (1))"])
         .await;
-    assert_eq!(count(&own, &namesake).await, 5);
+    let later = own.root.create(&own.sql("{ns}_carl"), "user").await;
+    assert_eq!(count(&own, &later).await, 1);
+    own.given(&["GRANT CONSUME ON TOPIC {ns}.out TO {ns}_carl"])
+        .await;
+    assert_eq!(count(&own, &later).await, 5);
 }
 
 #[tokio::test]

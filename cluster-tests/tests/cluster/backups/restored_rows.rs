@@ -21,7 +21,7 @@ const CHAT: &str = "
         place VECTOR(2), reply_to BIGINT REFERENCES app.chat, attachment FILE);
     CREATE TOPIC app.questions PARTITIONS 1;
     ALTER TOPIC app.questions ADD SOURCE app.chat ON INSERT;
-    CREATE USER ann; DROP USER ann";
+    CREATE USER ann; DROP USER ann PURGE";
 /// A user with an account, whose namesake was dropped before the backup; one of an identity
 /// provider; and one who gets an account after the backup, and is dropped.
 const OWNERS: [&str; 3] = ["ann", "oidc:acme:7", "gone"];

@@ -116,6 +116,7 @@ async fn a_limit_of_messages_can_differ_for_one_user_and_goes_with_the_user_or_t
 
     root.ok(&format!("{paid}; DROP USER ann")).await;
     assert_eq!(root.cells(LIMITS).await, json!([[null]]));
+    root.ok("DROP USER ann PURGE").await;
     let ann = root.create("ann", "user").await;
     ann.ok("INSERT INTO app.asks (id) VALUES (1), (2), (3)")
         .await;

@@ -183,7 +183,7 @@ fn a_purge_removes_the_keys_of_its_users_rows_from_the_index() {
     let mut database = indexed();
     database.run(&format!("EXECUTE AS USER 'anna' ({UPLOAD})"));
     for (job, name, left) in [(1, "ann", 1), (2, "anna", 0)] {
-        database.run(&format!("DROP USER {name} PURGE"));
+        database.run(&format!("DROP USER IF EXISTS {name} PURGE"));
         let next = |of: &Database| of.planner.job_step(&of.state(), job, StepInput::default());
         while let Some(step) = next(&database).unwrap() {
             database.apply(step.plan.into_envelope(0));

@@ -13,21 +13,13 @@ use types::grant::{Grant, GrantObject, Grantee, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode, Feature};
 
+use super::remaining;
 use super::users::no_user;
 use crate::limits::GRANTS_MAX;
 use crate::plan::context::{Context, failed, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::schema::column_sequences;
-
-// Notices for a REVOKE that leaves the grantee a way to use a table.
-const STILL_PUBLIC: &str =
-    "every user can read a public table until you REVOKE SELECT on it FROM PUBLIC";
-const STILL_ON_NAMESPACE: &str = "the privileges are also granted on the whole namespace";
-const STILL_ON_TABLES: &str =
-    "single tables keep their own privileges until you REVOKE them ON ALL TABLES IN SCHEMA";
-const STILL_GRANTED: &str =
-    "privileges that were granted on the tables or the namespace still apply, also those of PUBLIC";
 
 /// The notice for a GRANT that finds its namespaces open.
 const HAS_USAGE: &str = "this changes nothing, because every user has USAGE and CREATE needs the \
@@ -79,30 +71,20 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
             .all_grants(&context.unexpected(Reason::Limit))?
             .len(),
     );
-    // Explains why a grantee keeps a privilege after REVOKE.
-    let mut remaining = None;
     for (object, Target { name, table }) in &objects {
         let privileges = privileges(change, *object)?;
         let public = table
             .iter()
             .find(|of| of.record.access == AccessLevel::Public);
         if let Some(found) = public.filter(|_| revokes_reading(change, &privileges)) {
-            if !grantees.contains(&PUBLIC) {
-                remaining = Some(STILL_PUBLIC);
-            } else if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
+            if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
                 return Ok(plan);
-            } else {
-                make_private(context, &mut draft, found);
-                is_changed = true;
             }
+            make_private(context, &mut draft, found);
+            is_changed = true;
         }
         for grantee in &grantees {
             work::step(work::WRITE_STEPS)?;
-            if let Some(found) = table.as_ref().filter(|_| !change.is_grant)
-                && is_granted_on_namespace(context, &found.record, grantee, &privileges)?
-            {
-                remaining = remaining.or(Some(STILL_ON_NAMESPACE));
-            }
             let pair = (*object, *grantee);
             if change_one(context, &mut draft, pair, (change, &privileges), &mut room)? {
                 is_changed = true;
@@ -111,29 +93,18 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
             }
         }
     }
-    if !change.is_grant && matches!(change.targets, GrantTargets::Namespaces(_)) {
-        remaining = match change.changes_usage {
-            true => Some(STILL_GRANTED),
-            false => Some(STILL_ON_TABLES),
-        };
-    }
-    if !is_changed {
-        let reason = remaining.unwrap_or(match change.is_grant {
+    let plan = match (is_changed, change.is_grant) {
+        (true, true) => draft.into_plan(Answer::done("Granted"))?,
+        (true, false) => draft.into_plan(Answer::done("Revoked"))?,
+        (false, is_grant) => Plan::nothing(Answer::skipped(match is_grant {
             _ if objects.is_empty() => "there are no objects with such privileges",
             true => "the privileges were granted before",
             false => "the privileges are not granted",
-        });
-        return Ok(Plan::nothing(Answer::skipped(reason)));
-    }
-    Ok(draft.into_plan(done(change, remaining))?)
-}
-
-/// Returns the answer of a statement that has an effect.
-fn done(change: &ChangeGrants, remaining: Option<&str>) -> Answer {
-    match (change.is_grant, remaining) {
-        (true, _) => Answer::done("Granted"),
-        (false, None) => Answer::done("Revoked"),
-        (false, Some(reason)) => Answer::done("Revoked").with_skipped(reason),
+        })),
+    };
+    match change.is_grant {
+        true => Ok(plan),
+        false => remaining::check(context, change, plan),
     }
 }
 
@@ -155,22 +126,9 @@ fn are_open(context: &Context<'_>, targets: &GrantTargets) -> Result<bool> {
     Ok(true)
 }
 
+/// Returns true if the statement takes SELECT from PUBLIC.
 fn revokes_reading(change: &ChangeGrants, privileges: &BTreeSet<Privilege>) -> bool {
-    !change.is_grant && privileges.contains(&Privilege::Select)
-}
-
-/// Returns true if the grantee has one of these privileges on the namespace of a table.
-fn is_granted_on_namespace(
-    context: &Context<'_>,
-    table: &Table,
-    grantee: &Grantee,
-    privileges: &BTreeSet<Privilege>,
-) -> Result<bool> {
-    let namespace = GrantObject::Namespace(table.namespace_id);
-    let found = context
-        .catalog()
-        .grant(&context.unexpected(Reason::Rights), namespace, grantee)?;
-    Ok(found.is_some_and(|found| !found.record.privileges.is_disjoint(privileges)))
+    !change.is_grant && privileges.contains(&Privilege::Select) && change.grantees.contains(&PUBLIC)
 }
 
 /// Takes from all users the right to read a table that its access level gives them.

@@ -7,6 +7,8 @@ pub(super) mod execute_as;
 pub(super) mod grants;
 pub(super) mod owned;
 pub(super) mod purging;
+pub(super) mod remaining;
+pub(super) mod unknown_names;
 pub(super) mod user_bytes;
 pub(super) mod user_settings;
 pub(super) mod users;

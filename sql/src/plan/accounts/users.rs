@@ -9,7 +9,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_syntax::names::check_new;
 use sql_syntax::statement::{AlterUser, CreateUser, DropUsers, Given, UserChange};
-use storage::keys::{catalog as keys, meta};
+use storage::keys::{Kind, catalog as keys, meta};
 use storage::purges;
 use types::command::NO_TABLE;
 use types::grant::Grantee;
@@ -21,18 +21,22 @@ use types::state_time::StateTime;
 use types::value::Value;
 use types::{Error, ErrorCode, Feature, SqlState};
 
+use super::unknown_names::{
+    has_keys, is_known, other_user, owns_rows, refuse_for, refuse_other_case,
+};
 use super::{owned, purging, user_bytes, user_settings};
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::messages::limits;
 use crate::plan::schema::policies;
+use crate::plan::unchanged::key_unchanged;
 
 /// The account that every cluster has. It cannot be dropped, so that an administrator always
 /// exists.
 const ROOT: &str = "root";
 /// The beginning of the names of the users of identity providers.
-const PROVIDER_PREFIX: &str = "oidc:";
+pub(super) const PROVIDER_PREFIX: &str = "oidc:";
 const MICROS_PER_SECOND: i64 = 1_000_000;
 
 pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateUser) -> Result<Plan> {
@@ -60,6 +64,15 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateUser) -> Res
         return Err(SqlState::DuplicateObject.failed(message).into());
     }
     purging::refuse(context, &name)?;
+    // The plan expects the mark of a purge, which every change of a reservation writes too.
+    let settings = context.catalog().user_settings(context.snapshot(), &name)?;
+    if settings.is_reserved {
+        let message = format!(
+            "the name \"{name}\" is reserved, because topics may still have messages of the \
+             dropped user; free it with DROP USER … PURGE"
+        );
+        return Err(SqlState::DuplicateObject.failed(message).into());
+    }
     let now = context.session.now;
     let passwords = &context.planner.inject.passwords;
     let (password_hash, scram) = match &password {
@@ -88,9 +101,6 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateUser) -> Res
         user.role.as_str(),
     );
     let mut answer = Answer::done(format!("User {} created", user.name));
-    let settings = context
-        .catalog()
-        .user_settings(context.snapshot(), &user.name)?;
     if settings.is_locked_out {
         let notice = format!("\"{}\" is locked out until ALTER USER … LOGIN", user.name);
         answer = answer.with_notice(notice);
@@ -113,7 +123,16 @@ pub(in crate::plan) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result
     let before = match found {
         None if is_setting => {
             check_new("user name", name)?;
-            // The name may be misspelled.
+            // These two undo a setting, which any name may have.
+            if !matches!(
+                alter.change,
+                UserChange::Login(true) | UserChange::MaxBytes(None)
+            ) {
+                refuse_other_case(context, &alter.name)?;
+            }
+            if alter.change == UserChange::Login(false) && !is_known(context, name)? {
+                return Err(no_user(name).into());
+            }
             answer = answer.with_notice(format!("\"{name}\" has no account"));
             None
         }
@@ -222,7 +241,13 @@ pub(in crate::plan) fn user_name(
 pub(in crate::plan) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Result<Plan> {
     context.require(Role::Dba, "DROP USER")?;
     if let (true, [name]) = (drop.purges, drop.names.as_slice()) {
-        return purge(context, &user_name(context, name)?);
+        let other = check_purged(context, name, drop.if_exists)?;
+        let mut plan = purge(context, &user_name(context, name)?)?;
+        if let Some(other) = other {
+            let warning = format!("\"{other}\" is another user, and was not purged");
+            plan.answer = plan.answer.with_warning(warning);
+        }
+        return Ok(plan);
     }
     // A job that rewrites a table would bring back the rows that it has already copied.
     for table in context.search_tables()? {
@@ -234,6 +259,10 @@ pub(in crate::plan) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Re
     }
     let mut draft = Draft::default();
     let (mut answer, mut is_changed) = (Answer::done(""), false);
+    for name in drop.names.iter().filter(|_| drop.if_exists) {
+        refuse_other_case(context, name)?;
+    }
+    let reserves = has_topics(context, &mut draft)? && knows_settings(context)?;
     let names = drop.names.iter().map(|name| user_name(context, name));
     let names: BTreeSet<String> = names.collect::<types::Result<_>>()?;
     for name in &names {
@@ -242,8 +271,12 @@ pub(in crate::plan) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Re
             answer = answer.with_skipped(&no_user(name).message);
             continue;
         }
-        drop_one(context, &mut draft, name).await?;
+        drop_one(context, &mut draft, name, reserves).await?;
         answer = answer.with_message(&format!("User {name} dropped"));
+        if reserves {
+            let notice = format!("the name \"{name}\" is reserved until DROP USER … PURGE");
+            answer = answer.with_notice(notice);
+        }
         is_changed = true;
     }
     match is_changed {
@@ -252,32 +285,79 @@ pub(in crate::plan) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Re
     }
 }
 
-async fn drop_one(context: &Context<'_>, draft: &mut Draft, name: &str) -> Result<()> {
+/// Returns true if a topic exists. Otherwise the plan expects that none is created meanwhile.
+fn has_topics(context: &Context<'_>, draft: &mut Draft) -> Result<bool> {
+    let has_topics = has_keys(
+        &context.unexpected(Reason::Search),
+        &Kind::TopicName.prefix(),
+    )?;
+    if !has_topics {
+        let counter = keys::counter(keys::COUNTER_TOPIC);
+        draft.expect([key_unchanged(context.snapshot(), counter.into())?]);
+    }
+    Ok(has_topics)
+}
+
+async fn drop_one(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    name: &str,
+    reserves: bool,
+) -> Result<()> {
     let account = remove_account(context, draft, name)?;
     draft.put(
         keys::dropped_user(name),
         account.created_at.to_be_bytes().to_vec(),
     );
     // Only a role that a service cannot act as protects files. An upgrade must not delay the drop.
-    if account.role > Role::Service && knows_settings(context)? {
-        user_settings::change(context, draft, name, |settings| {
-            settings.former_role = settings.former_role.max(Some(account.role));
-        })?;
-    }
+    let protects_files = account.role > Role::Service && knows_settings(context)?;
+    user_settings::change(context, draft, name, |settings| {
+        settings.former_role = (settings.former_role).max(protects_files.then_some(account.role));
+        settings.is_reserved = reserves;
+    })?;
     limits::forget_user(context, draft, name)?;
     owned::remove(context, draft, name).await?;
     audit(context, draft, "DROP USER", name, "");
     Ok(())
 }
 
-/// Plans DROP USER … PURGE: drops the account if the name has one, and starts the job that erases
-/// the rest.
-fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
+/// Refuses a purge in a transaction, and that of a name which is a mistake. If the name has data
+/// but no account, returns another user whom the statement may have meant.
+fn check_purged(
+    context: &Context<'_>,
+    given: &Given<String>,
+    if_exists: bool,
+) -> Result<Option<String>> {
+    let name = &user_name(context, given)?;
     check_new("user name", name)?;
     if context.in_transaction {
         let message = "DROP USER … PURGE cannot run inside a transaction block";
         return Err(SqlState::ActiveTransaction.failed(message).into());
     }
+    let (catalog, read) = (context.catalog(), context.snapshot());
+    if catalog.user(read, name)?.is_some() {
+        return Ok(None);
+    }
+    let other = other_user(context, given)?;
+    if catalog.user_settings(read, name)?.is_reserved
+        || purges::is_unfinished(read, name)?
+        || owns_rows(context, name)?
+    {
+        return Ok(other);
+    }
+    refuse_for(given, other.as_ref())?;
+    if if_exists || is_known(context, name)? {
+        return Ok(None);
+    }
+    let mut error = no_user(name);
+    error.message +=
+        " and owns no rows; DROP USER IF EXISTS … PURGE erases the messages of any name";
+    Err(error.into())
+}
+
+/// Plans DROP USER … PURGE: drops the account if the name has one, and starts the job that erases
+/// the rest.
+fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
     let (catalog, read) = (context.catalog(), context.snapshot());
     let settings = catalog.user_settings(read, name)?;
     if let Some(role) = settings.former_role {
@@ -303,6 +383,8 @@ fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
     owned::void_relayed(context, &mut draft, name)?;
     user_settings::change(context, &mut draft, name, |settings| {
         settings.max_bytes = None;
+        // The mark keeps the name from getting an account until the job has succeeded.
+        settings.is_reserved = false;
         settings.former_role = (settings.former_role).max(role.filter(|of| *of > Role::Service));
     })?;
     if settings.max_bytes.is_some() {

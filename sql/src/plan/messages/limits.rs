@@ -15,6 +15,7 @@ use types::ids::TopicId;
 use types::message_limit::CountMessages;
 use types::schema::{Role, RowOp, Topic};
 
+use crate::plan::accounts::unknown_names::refuse_other_case;
 use crate::plan::context::Context;
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 
@@ -26,6 +27,9 @@ pub(in crate::plan) fn set(context: &Context<'_>, set: &SetMessageLimit) -> Resu
     let user = user.transpose()?;
     let user = user.as_deref();
     user.map_or(Ok(()), |user| check_new("user name", user))?;
+    if let (Some(user), Some(_)) = (&set.user, set.limit) {
+        refuse_other_case(context, user)?;
+    }
     let found = context.topic(&set.topic)?;
     let (id, qualified) = (found.record.id, found.record.qualified_name());
     let answer = Answer::done(format!("Topic {qualified} altered"));

@@ -24,6 +24,7 @@ use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::edits::Edits;
 use crate::limits::POLICIES_MAX;
+use crate::plan::accounts::remaining::{role_of, shown};
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
@@ -162,10 +163,9 @@ fn store(
             draft.put(source.key, json(&*source.record));
         }
         for grantee in &policy.grantees {
-            if let Grantee::User(name) = grantee {
-                let user = catalog.user(read, name)?.ok_or_else(|| {
-                    SqlState::UndefinedObject.failed(format!("role \"{name}\" does not exist"))
-                })?;
+            if let Grantee::User(name) = grantee
+                && let Some(user) = catalog.user(read, name)?
+            {
                 draft.put(user.key, json(&*user.record));
             }
         }
@@ -227,6 +227,25 @@ fn with_clauses(
     if let Some(grantees) = &clauses.grantees {
         let grantees: BTreeSet<&Grantee> = grantees.iter().collect();
         policy.grantees = grantees.into_iter().cloned().collect();
+    }
+    let mut exempt = Vec::new();
+    for grantee in &policy.grantees {
+        let role = role_of(context, grantee)?;
+        if role > Role::User {
+            exempt.push((grantee, role));
+        }
+    }
+    // A grantee may have got a higher role since. The policy can still be changed for the others.
+    if let Some((grantee, role)) = exempt.first()
+        && (clauses.grantees.is_some() || exempt.len() == policy.grantees.len())
+    {
+        let message = format!(
+            "the policy would have no effect on {}: policies apply only to the role user, and the \
+             role {} is exempt; use ALTER USER … SET ROLE 'user', and GRANT what is needed",
+            shown(grantee),
+            role.as_str()
+        );
+        return Err(SqlState::WrongState.failed(message).into());
     }
     Ok(policy)
 }

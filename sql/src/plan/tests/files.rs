@@ -230,6 +230,7 @@ fn can_read(database: &Database, who: &str, table: &str) -> bool {
 #[test]
 fn a_new_user_does_not_get_the_files_of_a_dropped_one() {
     let database = with_upload();
+    database.ok("root", "DROP TOPIC message_events");
     let create = "CREATE USER IF NOT EXISTS alice WITH PASSWORD 'long enough'";
     database.ok("root", &format!("{create}; DROP USER alice; {create}"));
     database.ok("alice", INSERT);

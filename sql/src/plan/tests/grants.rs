@@ -342,6 +342,7 @@ fn grants_end_with_their_user_and_their_object() {
     assert!(database.apply(&drop.expectations, &drop.commands).is_err());
     database.ok("root", "DROP USER alice");
     assert_eq!(grants(), 2);
+    database.ok("root", "DROP USER alice PURGE");
     database.ok(
         "root",
         "CREATE USER alice WITH PASSWORD 'password' ROLE 'user'",
@@ -372,8 +373,6 @@ fn revoking_from_all_users_protects_a_public_table() {
     let database = database();
     database.ok("root", "CREATE TABLE open (id INT PRIMARY KEY)");
     database.ok("root", "CREATE VIEW shown AS SELECT * FROM open");
-    let notice = database.done("root", "REVOKE ALL ON open FROM alice");
-    assert!(notice.contains("FROM PUBLIC"), "{notice}");
     database.ok("root", "REVOKE INSERT ON open FROM PUBLIC");
     assert_eq!(database.plan_or_read("alice", "SELECT * FROM open"), Ok(()));
 
@@ -397,22 +396,6 @@ fn all_on_a_schema_gives_no_access_to_its_tables() {
     let notice = database.done("root", "GRANT ALL ON SCHEMA demo TO PUBLIC");
     assert!(notice.contains("ON NAMESPACE"), "{notice}");
     refuses(&database, "alice", "SELECT * FROM t");
-}
-
-#[test]
-fn revoke_says_if_the_user_keeps_a_privilege() {
-    let database = database();
-    database.ok("root", "CREATE TABLE open (id INT PRIMARY KEY)");
-    database.ok("root", "GRANT ALL ON open, t TO alice");
-    database.ok("root", "GRANT INSERT ON NAMESPACE demo TO bob");
-    for (revoke, notice) in [
-        ("ON open FROM alice", "can read a public table"),
-        ("ON t FROM bob", "also granted on the whole namespace"),
-        ("ON SCHEMA demo FROM alice", "keep their own privileges"),
-    ] {
-        let done = database.done("root", &format!("REVOKE ALL {revoke}"));
-        assert!(done.contains(notice), "{revoke}: {done}");
-    }
 }
 
 #[test]

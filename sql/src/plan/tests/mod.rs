@@ -15,6 +15,7 @@ mod messages;
 mod purge;
 mod refusals;
 mod relayed;
+mod restrictions;
 mod rewrites;
 mod rows;
 mod schema;

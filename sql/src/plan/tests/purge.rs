@@ -76,7 +76,7 @@ fn purges_wait_for_a_running_pass_and_then_share_the_next() {
         Some(())
     };
     let steps = |job| std::iter::from_fn(|| step(job)).count();
-    let first = start(&database, "DROP USER nobody PURGE");
+    let first = start(&database, "DROP USER IF EXISTS nobody PURGE");
     assert!(step(first).and(step(first)).is_some());
     let jobs = ["ann", "carla", "dieter"].map(|name| {
         database.ok("root", &WRITE.replace("ann", name));

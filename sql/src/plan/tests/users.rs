@@ -330,12 +330,13 @@ fn with_rows() -> Database {
     database
 }
 
-/// Counts the keys with the name of a user, except for the one that marks the user as dropped.
+/// Counts the keys with the name of a user, except for the two that mark a dropped one.
 fn keys_with(database: &Database, name: &str) -> usize {
     let has_name = |key: &[u8]| key.windows(name.len()).any(|part| part == name.as_bytes());
     let keys = database.everything().into_iter();
     let mark = storage::keys::catalog::dropped_user(name);
-    keys.filter(|(key, _)| has_name(key) && *key != mark)
+    let reservation = storage::keys::catalog::user_settings(name);
+    keys.filter(|(key, _)| has_name(key) && *key != mark && *key != reservation)
         .count()
 }
 
@@ -347,6 +348,7 @@ fn a_new_user_does_not_get_the_rows_of_a_dropped_one() {
     assert_eq!(keys_with(&database, "alice"), 0);
     let seen = "EXECUTE AS USER 'alice' (SELECT id FROM notes)";
     assert_eq!(database.texts("agent", seen), [""; 0]);
+    database.ok("root", "DROP USER alice PURGE");
     database.ok("root", "CREATE USER alice WITH PASSWORD 'password'");
     assert_eq!(database.texts("alice", "SELECT id FROM notes"), [""; 0]);
     database.ok("alice", "INSERT INTO notes VALUES (1, 1, 1)");
@@ -383,6 +385,7 @@ fn a_write_planned_before_drop_user_is_rejected() {
     database.ok("root", "DROP USER alice");
     let applied = database.apply(&before.expectations, &before.commands);
     assert!(applied.is_err(), "the account was dropped");
+    database.ok("root", "DROP USER alice PURGE");
     // A user name without an account may own rows until an account is created.
     let before = database.plan("agent", insert).unwrap();
     database.ok(
@@ -434,7 +437,7 @@ fn a_lock_out_is_visible_and_outlives_the_account() {
     assert_eq!(names(locked), [[text("alice")]]);
     let may = "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'alice'";
     assert_eq!(names(may), [[Value::Boolean(false)]]);
-    database.ok("admin", "DROP USER alice");
+    database.ok("admin", "DROP USER alice PURGE");
     let created = database.done("admin", "CREATE USER alice PASSWORD 'password'");
     assert!(created.contains("locked out"), "{created}");
     assert_eq!(names(locked), [[text("alice")]]);

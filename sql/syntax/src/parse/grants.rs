@@ -3,6 +3,7 @@
 use sqlparser::tokenizer::Location;
 use types::Result;
 use types::grant::{Grantee, PUBLIC, Privilege};
+use types::schema::Role;
 
 use super::tokens::{Tokens, unsupported};
 use super::users::role;
@@ -44,9 +45,23 @@ pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statemen
     if is_usage && take_namespace(tokens) {
         return usage(tokens, is_grant);
     }
-    if let Some(objects) = unprotected(tokens, names.as_deref(), is_grant)? {
+    let functions = ["FUNCTIONS", "PROCEDURES", "ROUTINES"];
+    let is_of_functions = (functions.iter()).any(|kind| tokens.peek_words(&["ALL", kind]));
+    if let Some(mut objects) = unprotected(tokens, names.as_deref(), is_grant)? {
         tokens.expect_words(&[end])?;
-        tokens.list(grantee)?;
+        let grantees = tokens.list(grantee)?;
+        // Nobody can call a function. Roles allow the use of sequences, and creating objects.
+        if !is_grant && !is_of_functions {
+            let least = match names.as_deref() {
+                Some(["CREATE"]) => Role::Dba,
+                _ => Role::Service,
+            };
+            objects.extend(
+                grantees
+                    .into_iter()
+                    .map(|of| NamedObject::Revoked(of, least)),
+            );
+        }
         return Ok(Statement::NoEffect(NoEffect {
             kind,
             objects,
@@ -84,15 +99,15 @@ fn usage(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statement> {
     let names = tokens.list(|tokens| tokens.name("a namespace"))?;
     tokens.expect_words(&[if is_grant { "TO" } else { "FROM" }])?;
     let at = tokens.location();
-    let is_public = tokens.list(grantee)?.contains(&PUBLIC);
+    let grantees = tokens.list(grantee)?;
     skip_behavior(tokens, is_grant);
-    match (is_public, is_grant) {
+    match (grantees.contains(&PUBLIC), is_grant) {
         (true, _) => Ok(Statement::ChangeGrants(ChangeGrants {
             is_grant,
             privileges: Some(Vec::new()),
             changes_usage: true,
             targets: GrantTargets::Namespaces(names),
-            grantees: vec![PUBLIC],
+            grantees: if is_grant { vec![PUBLIC] } else { grantees },
         })),
         (false, true) => Ok(Statement::NoEffect(NoEffect {
             kind: "GRANT",

@@ -1,5 +1,8 @@
 //! Statements of PostgreSQL that have no effect here.
 
+use types::grant::Grantee;
+use types::schema::Role;
+
 use crate::names::QualifiedName;
 
 /// A statement that Duet accepts and ignores, such as VACUUM, so that the scripts of PostgreSQL's
@@ -27,4 +30,7 @@ pub enum NamedObject {
     Sequence(QualifiedName),
     /// A namespace.
     Namespace(String),
+    /// A grantee from whom REVOKE takes a privilege that only this role and higher ones have. The
+    /// grantee must have a lower role.
+    Revoked(Grantee, Role),
 }

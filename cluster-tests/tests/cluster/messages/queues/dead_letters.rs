@@ -111,12 +111,10 @@ async fn a_user_sees_only_own_dead_letters_and_not_those_of_a_namesake() {
         &format!("{GROUP}; GRANT CONSUME ON TOPIC app.dead TO ROLE user"),
     )
     .await;
-    root.create("ann", "user").await;
     let bob = root.create("bob", "user").await;
     say(&root, "ann", "(1, 'a')").await;
     say(&root, "bob", "(2, 'a')").await;
     let leased = take(&root, json!({})).await;
-    root.ok("DROP USER ann").await;
     let namesake = root.create("ann", "user").await;
     assert_eq!(
         nack(&root, &leased, json!({"reject": true})).await.status,

@@ -47,6 +47,9 @@ async fn a_new_user_cannot_resume_the_stream_of_a_namesake() {
     root.ok("DROP USER ann").await;
     let last = expect(&mut events, &["error"]).await;
     assert_eq!(last[0].data["code"], "TOKEN_EXPIRED");
+    root.refused("CREATE USER ann", 400, "SQL_EXECUTION_ERROR")
+        .await;
+    root.ok("DROP USER ann PURGE").await;
     let namesake = root.create_with_key("ann", "user").await;
     let mut resumed = namesake.follow(&cluster.urls()[0], &notes, &id).await;
     expect(&mut resumed, &["reset", "ready"]).await;

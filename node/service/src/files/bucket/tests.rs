@@ -72,7 +72,7 @@ fn plan(database: &Database, step: &str) -> Option<Envelope> {
 fn run(database: &mut Database, script: &[&str]) {
     for &line in script {
         if line == "purge" {
-            database.run("DROP USER ann PURGE");
+            database.run("DROP USER IF EXISTS ann PURGE");
             let next = |of: &Database| of.planner.job_step(&of.state(), 1, StepInput::default());
             while let Some(step) = next(database).unwrap() {
                 database.apply(step.plan.into_envelope(0));

@@ -97,6 +97,25 @@ fn a_table_in_memory_is_created_again_in_memory() {
 }
 
 #[test]
+fn policies_that_name_an_exempt_user_are_created_again_without_that_user() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo; CREATE USER ann; CREATE USER worker",
+        "CREATE TABLE t (id INT) WITH (ACCESS_LEVEL = 'PUBLIC')",
+        "ALTER TABLE t ENABLE ROW LEVEL SECURITY",
+        "CREATE POLICY a ON t TO ann, worker USING (id = 1)",
+        "CREATE POLICY b ON t TO worker USING (true)",
+        "CREATE POLICY c ON t AS RESTRICTIVE TO worker USING (false)",
+        "ALTER USER worker SET ROLE service",
+    ]);
+    for policy in create(&database, &table("t", "again")).policies {
+        database.ok("root", &policy.statement);
+    }
+    database.ok("root", "GRANT SELECT ON again TO ann");
+    database.ok("root", "INSERT INTO again VALUES (1), (2)");
+    assert_eq!(database.texts("ann", "SELECT id FROM again"), ["1"]);
+}
+
+#[test]
 fn a_restored_namespace_has_its_own_functions_and_a_table_uses_the_existing_ones() {
     let function = |number: u32| {
         format!(

@@ -33,7 +33,7 @@ const DEFINITIONS: &str = "
     ALTER SYSTEM SET json_as_json = on;
     ALTER SYSTEM SET user_max_bytes = 1000000;
     ALTER SYSTEM SET user_log_bytes_per_hour = 1000000;
-    ALTER USER 'auth0|bob' NOLOGIN;
+    ALTER USER 'oidc:auth0:bob' NOLOGIN;
     CREATE TYPE size AS ENUM ('low', 'high');
     CREATE DOMAIN positive AS INT CHECK (VALUE > 0);
     CREATE TABLE parent (id SERIAL PRIMARY KEY, name TEXT UNIQUE, size size, amount positive);
@@ -52,6 +52,8 @@ const DEFINITIONS: &str = "
     CREATE USER TABLE passages (id INT PRIMARY KEY, words TSVECTOR, place VECTOR(2));
     CREATE TOPIC events;
     CREATE TOPIC dead;
+    CREATE USER former;
+    DROP USER former;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
     CREATE POLICY staff ON TOPIC events FOR SIGNAL USING (key IN (SELECT name FROM parent));
     ALTER TOPIC events ADD SOURCE child ON INSERT DELIVER AT (due);

@@ -68,6 +68,7 @@ fn table(schema_version: u32, columns: Vec<Column>, primary_key: Vec<u32>) -> Ta
         row_security: false,
         policies: Vec::new(),
         triggers: Vec::new(),
+        suspends_keys: false,
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::settings::{
-    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, ROW_SECURITY, SETTINGS as FIXED,
-    switch,
+    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, REPLICA, REPLICATION_ROLE,
+    ROW_SECURITY, SETTINGS as FIXED, switch,
 };
 use sql::statement::{Isolation, JsonAsJson};
 use sql::temporary::PG_TEMP;
@@ -65,6 +65,8 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (INTERVAL_STYLE, VERBOSE),
     (JSON_AS_JSON, JsonAsJson::On.name()),
     (JSON_AS_JSON, JsonAsJson::All.name()),
+    (REPLICATION_ROLE, REPLICA),
+    (REPLICATION_ROLE, "local"),
 ];
 
 /// The columns in the result of SHOW ALL.

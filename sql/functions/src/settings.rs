@@ -16,6 +16,10 @@ pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
 /// The setting that, when it is off, fails the statements that policies bind.
 pub const ROW_SECURITY: &str = "row_security";
+/// The setting whose value [`REPLICA`] turns off triggers and the actions of foreign keys.
+pub const REPLICATION_ROLE: &str = "session_replication_role";
+/// See [`REPLICATION_ROLE`].
+pub const REPLICA: &str = "replica";
 /// The setting that, when it is off, lets DataFusion run all queries other than reads by key.
 pub const DIRECT_EXECUTOR: &str = "duet.direct_executor";
 /// The units of a timeout with their milliseconds, from the longest to the shortest.
@@ -28,8 +32,8 @@ const TIME_UNITS: [(&str, u32); 5] = [
 ];
 
 /// Settings that clients cannot set freely, as names in lower case with their default values. Most
-/// accept no other value. The time zone, `intervalstyle`, [`JSON_AS_JSON`] and the transaction
-/// modes do.
+/// accept no other value. The time zone, `intervalstyle`, [`JSON_AS_JSON`],
+/// [`REPLICATION_ROLE`] and the transaction modes do.
 pub const SETTINGS: &[(&str, &str)] = &[
     ("array_nulls", "on"),
     ("bytea_output", "hex"),
@@ -53,6 +57,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("server_version", "15.0"),
     ("server_version_num", "150000"),
     ("session_authorization", "default"),
+    (REPLICATION_ROLE, "origin"),
     ("standard_conforming_strings", "on"),
     ("timezone", "UTC"),
     ("timezone_version", ZoneData::Current.name()),

@@ -373,6 +373,10 @@ pub struct Table {
     /// The triggers, in the order of their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Trigger>,
+    /// True after DISABLE TRIGGER ALL: changes of the table's rows run no actions of foreign keys,
+    /// and their references are checked when the transaction ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspends_keys: bool,
 }
 
 /// The query of a view. It runs whenever a statement uses the view, with the permissions of the
@@ -448,6 +452,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if self.suspends_keys {
+            return Feature::SuspendedKeys.version();
+        }
         if (self.routes.iter()).any(|route| route.tenant.is_some() || route.priority.is_some()) {
             return Feature::Tenants.version();
         }

@@ -3,6 +3,7 @@
 mod advisory_locks;
 pub mod clients;
 pub mod copies;
+mod disabled_triggers;
 mod drivers;
 mod logins;
 mod prepared;

@@ -43,6 +43,7 @@ pub fn as_table(topic: &Topic) -> Table {
         row_security: true,
         policies: topic.policies.clone(),
         triggers: Vec::new(),
+        suspends_keys: false,
     }
 }
 

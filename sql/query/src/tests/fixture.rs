@@ -203,6 +203,7 @@ impl Database {
             row_security: false,
             policies: Vec::new(),
             triggers: Vec::new(),
+            suspends_keys: false,
         };
         self.define(&table);
         table

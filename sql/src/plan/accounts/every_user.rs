@@ -29,6 +29,7 @@ use crate::plan::jobs::every_user::{self as job, answer};
 use crate::plan::mentions::tables_of;
 use crate::plan::owners::{add_owner, base_tables, next_owner};
 use crate::plan::rows::references::Enforcer;
+use crate::plan::rows::triggers::is_replica;
 use crate::plan::unchanged::table_unchanged;
 use crate::plan::writes::rounds;
 
@@ -65,6 +66,13 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, every: &EveryUser) -> R
         Some(step) => return task.step(step).await,
         None if every.is_query() => task.query().await?,
         None if context.in_transaction => task.in_transaction().await?,
+        None if is_replica(&context.session) => {
+            let message = format!(
+                "not supported: session_replication_role = replica in {KIND} outside of a \
+                 transaction, because its job outlives the session"
+            );
+            return Err(SqlState::Unsupported.invalid(message).into());
+        }
         None => task.start().await?,
     };
     if !plan.waits() && plan.next_round.is_none() {

@@ -43,6 +43,7 @@ use crate::plan::messages::conversions;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
 use crate::plan::rows::policies::Usage;
+use crate::plan::rows::triggers::is_replica;
 use crate::plan::schema::expressions::prepared;
 use crate::plan::schema::{column_sequences, foreign_keys};
 use crate::plan::user_types::type_users::with_namespaces;
@@ -80,6 +81,8 @@ pub(in crate::plan) fn update(
         Some("it sets a FILE column")
     } else if prepared.trigger_calls(&["current_setting", "jwt"]) {
         Some("a trigger calls current_setting or auth.jwt()")
+    } else if !prepared.triggers.is_empty() && is_replica(&context.session) {
+        Some("session_replication_role turns its triggers off")
     } else {
         None
     };

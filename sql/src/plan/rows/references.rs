@@ -6,6 +6,9 @@
 //! treated in the same way. Finally, the references of new rows are checked. As in PostgreSQL, the
 //! checks are made in the order of the changes.
 //!
+//! DISABLE TRIGGER ALL and `session_replication_role = replica` suspend foreign keys: no action
+//! runs, and all references are checked when the transaction ends.
+//!
 //! Concurrent writes cannot break a reference. A plan with a new reference expects that the parent
 //! row exists, and a plan that removes a key expects that the rows which reference it are still the
 //! same. So the later one of two conflicting plans is rejected, and planned again.
@@ -26,7 +29,7 @@ use storage::{Batch, Direction, KeyRange, Read, Snapshot};
 use types::command::Expectation;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::planted::{self, Bug};
-use types::schema::{ForeignKey, ReferenceAction, Table};
+use types::schema::{CheckTime, ForeignKey, ReferenceAction, Table};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -34,7 +37,7 @@ pub use self::due::CheckedReferences;
 use super::RowWriter;
 use super::changes::{ChangedRows, RowChange, key_detail, too_many_rows};
 use super::hidden_rows::{may_read, without_values};
-use super::triggers::Event;
+use super::triggers::{Event, refuse_replica, skips_triggers};
 use crate::plan::context::Context;
 use crate::plan::draft::{Plan, check_size};
 use crate::plan::jobs;
@@ -226,7 +229,10 @@ impl<'a> Enforcer<'a> {
             if let Some(waiting) = job.or_else(|| jobs::wait_for_rewrite(&child.record)) {
                 return Ok(Some(waiting));
             }
-            let action = reference.action(key);
+            let action = match suspends_keys(self.context, reference.parent) {
+                true => ReferenceAction::NoAction,
+                false => reference.action(key),
+            };
             if matches!(
                 action,
                 ReferenceAction::NoAction | ReferenceAction::Restrict
@@ -243,6 +249,7 @@ impl<'a> Enforcer<'a> {
                 }
                 continue;
             }
+            refuse_replica(&self.context.session)?;
             self.expectations.push(same);
             for row in rows {
                 let owner = row.owner(&child.record)?;
@@ -444,10 +451,10 @@ impl<'a> Enforcer<'a> {
 
 impl Enforcer<'_> {
     /// Lets the transaction check a reference without a parent row, if the foreign key is
-    /// deferrable. `is_lost` is true if the step has removed the parent row.
+    /// deferrable or suspended. `is_lost` is true if the step has removed the parent row.
     ///
     /// # Errors
-    /// `FOREIGN_KEY_VIOLATION` if the foreign key is not deferrable.
+    /// `FOREIGN_KEY_VIOLATION` if the foreign key is neither.
     fn defer(
         &mut self,
         reference: &Reference<'_>,
@@ -455,7 +462,13 @@ impl Enforcer<'_> {
         values: &[Value],
         is_lost: bool,
     ) -> Result<()> {
-        let Some(initially) = reference.key.deferrable else {
+        let changed = if is_lost {
+            reference.parent
+        } else {
+            reference.child
+        };
+        let suspended = suspends_keys(self.context, changed).then_some(CheckTime::Deferred);
+        let Some(initially) = suspended.or(reference.key.deferrable) else {
             return Err(reference.violation(self.context, owner, values, is_lost));
         };
         self.deferred.push(DeferredReference {
@@ -593,10 +606,15 @@ impl<'a> Reference<'a> {
             Ok(false) => "Key".to_owned(),
             Err(failure) => return failure,
         };
-        match is_lost {
-            true => self.still_referenced(&key).into(),
-            false => self.missing_parent(&key).into(),
+        let mut error = match is_lost {
+            true => self.still_referenced(&key),
+            false => self.missing_parent(&key),
+        };
+        if suspends_keys(context, table) {
+            error.message += "; after DISABLE TRIGGER ALL or with session_replication_role = \
+                              replica, nothing cascades, and references must be valid at COMMIT";
         }
+        error.into()
     }
 
     fn still_referenced(&self, key: &str) -> Error {
@@ -635,6 +653,12 @@ impl<'a> Reference<'a> {
             .of_table(&self.child.name)
             .of_constraint(&self.key.name)
     }
+}
+
+/// Returns true if changes of this table's rows run no actions, and are checked at the end of the
+/// transaction.
+fn suspends_keys(context: &Context<'_>, table: &Table) -> bool {
+    table.suspends_keys || skips_triggers(&context.session)
 }
 
 fn detail(table: &Table, columns: &[usize], values: &[Value]) -> String {

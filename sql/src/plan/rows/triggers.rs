@@ -7,14 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use sql_catalog::session::Session;
 use sql_catalog::work;
+use sql_functions::settings::{REPLICA, REPLICATION_ROLE};
 use sql_functions::time_zone::TimeZone;
 use sql_query::CompiledExpr;
 use sql_syntax::statement::{DoRaise, DoStep};
 use sqlparser::ast::Expr;
-use types::schema::Trigger;
+use types::schema::{Role, Trigger};
 use types::value::Value;
-use types::{Error, Result, SqlState};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::RowWriter;
 use crate::plan::prepared::PreparedTrigger;
@@ -42,10 +44,33 @@ pub(in crate::plan) struct TriggerState {
     compiled: Mutex<BTreeMap<(usize, &'static str), Arc<CompiledExpr>>>,
 }
 
+/// Returns true with `session_replication_role = replica`.
+pub(in crate::plan) fn is_replica(session: &Session<'_>) -> bool {
+    let value = session.settings.and_then(|all| all.get(REPLICATION_ROLE));
+    value.is_some_and(|value| value == REPLICA)
+}
+
+/// Returns true if the session's writes run no triggers and no actions of foreign keys.
+pub(super) fn skips_triggers(session: &Session<'_>) -> bool {
+    session.role >= Role::Dba && is_replica(session)
+}
+
+/// Call this before a trigger or an action runs. Refuses a session that wants to skip it, and may
+/// not.
+pub(super) fn refuse_replica(session: &Session<'_>) -> Result<()> {
+    if !is_replica(session) {
+        return Ok(());
+    }
+    let message = "permission denied: skipping triggers and the actions of foreign keys with \
+                   session_replication_role = replica requires role dba";
+    Err(Error::new(ErrorCode::PermissionDenied, message))
+}
+
 impl RowWriter<'_> {
     /// Lets the triggers of the table change the rows.
     pub fn enable_triggers(&mut self) {
-        self.triggers.is_on = !self.prepared.triggers.is_empty();
+        self.triggers.is_on =
+            !self.prepared.triggers.is_empty() && !skips_triggers(&self.context.session);
     }
 
     /// Same as [`RowWriter::assign`], for a row that [`RowWriter::complete`] gets later. A trigger
@@ -95,6 +120,7 @@ impl RowWriter<'_> {
         for prepared in &self.prepared.triggers {
             let trigger = &table.triggers[prepared.at];
             if self.runs_for(trigger, event) {
+                refuse_replica(&self.context.session)?;
                 let operation = match event {
                     Event::Insert => "INSERT",
                     Event::Update { .. } => "UPDATE",

@@ -401,9 +401,11 @@ impl Edit<'_> {
             TableChange::RenameConstraint { name, to } => self.rename_constraint(name, to),
             TableChange::RenameIndex { name, to } => self.rename_index(name, to),
             TableChange::RowSecurity(is_on) => self.set_row_security(*is_on),
-            TableChange::Triggers { name, is_enabled } => {
-                triggers::set_enabled(&mut self.table, name.as_deref(), *is_enabled)
-            }
+            TableChange::Triggers {
+                name,
+                with_keys,
+                is_enabled,
+            } => triggers::set_enabled(&mut self.table, name.as_deref(), *with_keys, *is_enabled),
             TableChange::NoEffect { part, .. } => {
                 part.as_ref().map_or(Ok(()), |part| self.check_part(part))?;
                 Ok(false)

@@ -177,6 +177,7 @@ pub(super) fn new_table(
         row_security: false,
         policies: Vec::new(),
         triggers: Vec::new(),
+        suspends_keys: false,
     }
 }
 

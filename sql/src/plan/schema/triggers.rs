@@ -174,13 +174,24 @@ fn condition_text(
 
 // ---- ALTER TABLE ------------------------------------------------------------------------------
 
-/// Enables or disables one trigger, or all of them. Returns false if nothing changes.
-pub(super) fn set_enabled(table: &mut Table, name: Option<&str>, is_enabled: bool) -> Result<bool> {
+/// Enables or disables one trigger or all of them, and `with_keys` also the foreign keys from and
+/// to the table. Returns false if nothing changes.
+pub(super) fn set_enabled(
+    table: &mut Table,
+    name: Option<&str>,
+    with_keys: bool,
+    is_enabled: bool,
+) -> Result<bool> {
     let is_meant = |trigger: &Trigger| name.is_none_or(|name| trigger.name == name);
     if let Some(name) = name.filter(|_| !table.triggers.iter().any(is_meant)) {
         return Err(no_trigger(table, name).into());
     }
     let mut is_changed = false;
+    if with_keys {
+        let has_keys = !table.foreign_keys.is_empty() || !table.referenced_by.is_empty();
+        let suspends = has_keys && !is_enabled;
+        is_changed = std::mem::replace(&mut table.suspends_keys, suspends) != suspends;
+    }
     for trigger in table.triggers.iter_mut().filter(|of| is_meant(of)) {
         is_changed |= std::mem::replace(&mut trigger.is_enabled, is_enabled) != is_enabled;
     }

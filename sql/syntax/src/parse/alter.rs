@@ -107,9 +107,11 @@ fn change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
             return Ok(TableChange::RowSecurity(is_on));
         }
         if tokens.take_words(&[word, "TRIGGER"]) {
-            let is_all = tokens.take_words(&["ALL"]) || tokens.take_words(&["USER"]);
+            let with_keys = tokens.take_words(&["ALL"]);
+            let is_all = with_keys || tokens.take_words(&["USER"]);
             return Ok(TableChange::Triggers {
                 name: (!is_all).then(|| tokens.name("a trigger")).transpose()?,
+                with_keys,
                 is_enabled: is_on,
             });
         }

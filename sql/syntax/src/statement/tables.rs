@@ -316,6 +316,8 @@ pub enum TableChange {
     Triggers {
         /// The trigger. `None` for ALL and USER.
         name: Option<String>,
+        /// True for ALL, which also stands for the foreign keys.
+        with_keys: bool,
         /// True for ENABLE.
         is_enabled: bool,
     },

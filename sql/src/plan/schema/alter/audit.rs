@@ -35,9 +35,14 @@ pub(super) fn details(change: &TableChange) -> String {
         TableChange::RenameIndex { name, to } => format!("RENAME INDEX {name} TO {to}"),
         TableChange::RowSecurity(true) => "ENABLE ROW LEVEL SECURITY".to_owned(),
         TableChange::RowSecurity(false) => "DISABLE ROW LEVEL SECURITY".to_owned(),
-        TableChange::Triggers { name, is_enabled } => {
+        TableChange::Triggers {
+            name,
+            with_keys,
+            is_enabled,
+        } => {
             let verb = if *is_enabled { "ENABLE" } else { "DISABLE" };
-            format!("{verb} TRIGGER {}", name.as_deref().unwrap_or("ALL"))
+            let all = if *with_keys { "ALL" } else { "USER" };
+            format!("{verb} TRIGGER {}", name.as_deref().unwrap_or(all))
         }
         TableChange::NoEffect { what, .. } => (*what).to_owned(),
         TableChange::Type(change) => {

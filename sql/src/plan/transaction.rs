@@ -38,6 +38,7 @@ use self::reshaped::Reshaped;
 pub use self::spill::{Spill, SpillSpace, defined_tables};
 pub use self::subjects::Selection;
 use super::draft::Plan;
+use super::rows::relayed::inserted_mark;
 use super::unchanged::{key_unchanged, prefix_unchanged};
 use crate::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};
 
@@ -416,6 +417,12 @@ fn overlay_commands(
                 for letter in letters {
                     let mark = dead_letter(*topic_id, letter.partition, letter.offset);
                     batch.put(beside(&mark, Beside::Taken), Vec::new());
+                }
+                continue;
+            }
+            Some(CommandKind::Relay(relay)) => {
+                for row in &relay.rows {
+                    batch.put(inserted_mark(&row.key), version().to_bytes().to_vec());
                 }
                 continue;
             }

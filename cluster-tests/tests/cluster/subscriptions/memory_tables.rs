@@ -114,8 +114,7 @@ async fn rows_reach_every_node_without_the_log_and_outlive_one() {
                 let client = clients::root(&chat.cluster, id % 3).await;
                 let as_ann = format!("EXECUTE AS USER 'ann' ({insert})");
                 client.batch_execute(&as_ann).await.unwrap();
-                // A repeated key is dropped.
-                format!("INSERT INTO app.tokens VALUES ({id}, 'again')")
+                format!("INSERT INTO app.tokens VALUES ({id}, 'again') ON CONFLICT DO NOTHING")
             }
         };
         let reply = ann.sql_on(url, &sql, &[("Idempotency-Key", "same")]).await;
@@ -143,7 +142,7 @@ async fn rows_reach_every_node_without_the_log_and_outlive_one() {
     let all = Value::from_iter((0..9).map(|id| json!([id])));
     chat.everywhere(&chat.ann, IDS, all).await;
 
-    chat.root.ok("DROP USER ann").await;
+    chat.root.ok("DROP USER ann; DROP USER ann PURGE").await;
     let later = chat.root.create_with_key("ann", "user").await;
     for url in &chat.urls {
         assert!(later.sql_on(url, IDS, &[]).await.rows().is_empty());
@@ -261,7 +260,7 @@ async fn a_transaction_inserts_at_its_commit_and_writes_nothing_else() {
     assert_ne!(chat.root.cells(audited).await, lines);
 
     let open = Open::begin(&chat.root).await;
-    open.sql(token).await.results();
+    open.sql(&token.replace('9', "8")).await.results();
     chat.root.ok("DROP TABLE app.tokens").await;
     open.sql("COMMIT").await.refused(409, "WRITE_CONFLICT");
 }
@@ -394,4 +393,32 @@ async fn each_appended_write_succeeds_or_fails_alone() {
     assert_eq!(chat.root.api().post(APPEND, &empty, &[]).await.status, 401);
     chat.root.ok("ALTER USER worker NOLOGIN").await;
     assert_eq!(chat.worker.post(APPEND, &empty).await.status, 401);
+}
+
+#[tokio::test]
+async fn only_one_insert_of_a_key_succeeds() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok(SCHEMA).await;
+    let insert = |id: u32, text: u32| format!("INSERT INTO app.tokens VALUES ({id}, '{text}')");
+    let all = (0..8).map(async |text| root.sql(&insert(1, text)).await.status);
+    let statuses = futures::future::join_all(all).await;
+    let first = statuses.iter().position(|status| *status == 200).unwrap();
+    assert_eq!(statuses.iter().filter(|status| **status == 400).count(), 7);
+
+    let twice = format!("BEGIN; {}; {}", insert(2, 0), insert(2, 1));
+    let refused = format!("{twice}; COMMIT");
+    root.refused(&refused, 400, "UNIQUE_VIOLATION").await;
+    let skipped = format!("{twice} ON CONFLICT DO NOTHING RETURNING text; COMMIT");
+    let reply = root.sql(&skipped).await;
+    assert!(reply.results().iter().all(|of| of["rows"][0].is_null()));
+
+    let open = Open::begin(&root).await;
+    assert_eq!(open.sql(&insert(3, 0)).await.status, 200);
+    root.ok(&insert(3, 1)).await;
+    open.sql("COMMIT").await.refused(409, "WRITE_CONFLICT");
+    assert_eq!(
+        root.cells("SELECT text FROM app.tokens ORDER BY id").await,
+        json!([[first.to_string()], ["0"], ["1"]])
+    );
 }

@@ -126,15 +126,23 @@ fn an_insert_is_one_command_that_never_enters_the_log() {
 }
 
 #[test]
-fn a_repeated_key_is_no_error_and_queries_read_the_rows_in_memory() {
+fn a_key_is_taken_until_its_row_expires_and_queries_read_the_rows_in_memory() {
     let database = database();
     let first = database.plan("root", INSERT).unwrap();
-    let again = "INSERT INTO m VALUES (1, 'b'), (1, 'c') RETURNING body";
+    let again = "INSERT INTO m VALUES (1, 'b'), (2, 'c'), (2, 'd')
+                 ON CONFLICT DO NOTHING RETURNING body";
     let again = plan_over(&database, relayed(&first), again);
-    assert_eq!(relayed(&again).len(), 2);
-    assert_eq!(rows_of(again.answer).rows, [[text("b")], [text("c")]]);
+    assert_eq!(relayed(&again).len(), 1);
+    assert_eq!(rows_of(again.answer).rows, [[text("c")]]);
+    let twice = database.refused("root", "INSERT INTO m VALUES (1, 'a'), (1, 'b')");
+    assert_eq!(twice.code, ErrorCode::UniqueViolation);
     let selected = plan_over(&database, relayed(&first), "SELECT body FROM v");
     assert_eq!(rows_of(selected.answer).rows, [[text("a")]]);
+    database.set_time(60);
+    assert_eq!(
+        relayed(&plan_over(&database, relayed(&first), INSERT)).len(),
+        1
+    );
 }
 
 #[test]
@@ -278,14 +286,16 @@ fn copy_with_freeze_does_not_load_the_table() {
 #[test]
 fn drop_user_marks_the_name_only_if_a_table_is_in_memory() {
     let database = database();
-    database.ok("root", "DROP USER ann; DROP USER bob PURGE");
+    database.ok("root", "DROP USER ann; DROP USER IF EXISTS bob PURGE");
     for name in ["ann", "bob"] {
         let key = catalog::last_drop(name);
         assert_eq!(database.under(&key), [(key.clone(), Vec::new())]);
     }
     database.ok("root", "DROP TABLE m, own CASCADE");
-    let purge = database.plan("root", "DROP USER carl PURGE").unwrap();
-    database.ok("root", "DROP USER dan PURGE");
+    let purge = database
+        .plan("root", "DROP USER IF EXISTS carl PURGE")
+        .unwrap();
+    database.ok("root", "DROP USER IF EXISTS dan PURGE");
     assert!(database.under(&catalog::last_drop("dan")).is_empty());
     database.ok("root", &format!("CREATE TABLE new (id INT) {IN_MEMORY}"));
     let tables = catalog::counter(catalog::COUNTER_TABLE);

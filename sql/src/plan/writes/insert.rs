@@ -93,9 +93,11 @@ async fn plan_for(
     let changes = match &insert.on_conflict {
         None => rows.into_iter().map(inserted).collect(),
         Some(on_conflict) if is_relayed => {
-            // This only checks the target. The nodes drop repeated keys themselves.
+            writer.check_proposed(&rows)?;
+            writer.check(rows.iter().map(Vec::as_slice), true)?;
+            // This only checks the target.
             Upsert::new(context, &writer, alias, on_conflict)?;
-            rows.into_iter().map(inserted).collect()
+            writer.free_in_memory(rows)?
         }
         Some(on_conflict) => {
             // As in PostgreSQL, rows that are skipped or replaced must satisfy the constraints too.
@@ -117,7 +119,7 @@ async fn plan_for(
     restored.schedule(&mut writer, &changes)?;
     let message = format!("Inserted {row_count} row(s)");
     let answer = Answer::changed(message, row_count, returned);
-    if changes.is_empty() {
+    if changes.is_empty() && !is_relayed {
         return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;

@@ -9,7 +9,7 @@ use crate::ids::WallTimeUs;
 /// apply supports it, so the leader refuses to propose it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Relay {
-    /// The rows, in order. A row is dropped if its key is in use.
+    /// The rows, in order. Their keys were free when they were planned.
     #[prost(message, repeated, tag = "1")]
     pub rows: Vec<RelayedRow>,
 }

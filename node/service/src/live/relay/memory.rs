@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use sql::LiveQuery;
 use sql::query::ColumnReader;
-use storage::Snapshot;
-use tokio::sync::{Notify, watch};
+use storage::{Read, Snapshot};
+use tokio::sync::{Mutex, Notify, watch};
 use types::command::RelayedRow;
 use types::ids::{LogIndex, NodeId, Version};
 
@@ -39,6 +39,8 @@ pub struct Shared {
     epoch: Epoch,
     /// Number of rows that this process has accepted. It changes only while the store is locked.
     accepted: AtomicU64,
+    /// Lets one statement at a time check its keys and add its rows.
+    inserting: Mutex<()>,
 }
 
 /// The inbox of a subscription. It gets changes until this is dropped.
@@ -66,6 +68,7 @@ impl Relay {
             linked: watch::Sender::default(),
             epoch: rand::random(),
             accepted: AtomicU64::new(0),
+            inserting: Mutex::new(()),
         }))
     }
 
@@ -99,6 +102,22 @@ impl Relay {
         }
     }
 
+    /// Same as [`Relay::insert`], for a statement that has found its keys free. Adds no row and
+    /// returns false if another write has taken one of the keys since.
+    pub async fn insert_new(&self, index: LogIndex, rows: Vec<RelayedRow>) -> types::Result<bool> {
+        let _turn = self.inserting.lock().await;
+        for some in rows.chunks(STEP_ROWS) {
+            let (store, view) = (self.store.read(), self.consensus.local_view());
+            for new in some {
+                if self.consensus.stored(is_taken(&store, &*view.state, new))? {
+                    return Ok(false);
+                }
+            }
+        }
+        self.insert(index, rows);
+        Ok(true)
+    }
+
     /// Adds rows. This node must have applied the entries at which they were checked.
     pub(super) fn receive(&self, mut arrivals: impl ExactSizeIterator<Item = Arrival>) {
         let now = self.consensus.raft().now().wall_time;
@@ -111,10 +130,17 @@ impl Relay {
                     continue;
                 }
                 let dropped = last_drop(&*view.state, &arrival.row.writer);
-                if let Ok(dropped) = self.consensus.stored(dropped)
-                    && dropped <= arrival.checked_at
+                let is_taken = is_taken(&store, &*view.state, &arrival.row);
+                if self
+                    .consensus
+                    .stored(dropped)
+                    .is_ok_and(|at| at <= arrival.checked_at)
+                    && self
+                        .consensus
+                        .stored(is_taken)
+                        .is_ok_and(|is_taken| !is_taken)
                 {
-                    store.insert(&arrival, view.index, dropped);
+                    store.insert(&arrival, view.index);
                 }
             }
             unlock(store);
@@ -161,6 +187,18 @@ impl Relay {
         let state = Overlay::over(view.state, &self.store, &store);
         Ok((watching, View { state, ..view }))
     }
+}
+
+/// Returns true if another row has the key of a new one. A row keeps its key until it expires or
+/// its writer is dropped.
+fn is_taken(store: &Store, state: &dyn Read, new: &RelayedRow) -> storage::Result<bool> {
+    let Some(old) = store.get(&new.key) else {
+        return Ok(false);
+    };
+    // The node that has accepted the new row may have removed the old one sooner.
+    let has_expired =
+        matches!(types::row::written_at(&new.row), Ok(Some(at)) if old.expires_at <= at);
+    Ok(!has_expired && old.version.index >= last_drop(state, &old.writer)?)
 }
 
 fn read_value(reader: ColumnReader) -> ReadValue {

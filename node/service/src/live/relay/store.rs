@@ -82,21 +82,15 @@ impl Store {
         is_new
     }
 
-    /// Adds a row on a node that has applied the log up to `applied`, unless its key is taken.
-    /// Its writer was last dropped at the log index `dropped`.
-    pub fn insert(&mut self, arrival: &Arrival, applied: LogIndex, dropped: LogIndex) {
+    /// Adds a row on a node that has applied the log up to `applied`. It replaces a row with the
+    /// same key.
+    pub fn insert(&mut self, arrival: &Arrival, applied: LogIndex) {
         let new = &arrival.row;
         let Some(table) = rows::storage_id(&new.key) else {
             return;
         };
         if let Some(old) = self.by_key.get(&*new.key).cloned() {
-            let is_void = old.version.index < dropped && *old.writer == new.writer;
-            // The node that has accepted the new row may have removed the old one sooner.
-            match types::row::written_at(&new.row) {
-                Ok(Some(at)) if old.expires_at <= at => self.remove(&old),
-                _ if is_void => self.remove(&old),
-                _ => return,
-            }
+            self.remove(&old);
         }
         if !self.tables.contains(&table) {
             Arc::make_mut(&mut self.tables).insert(table);

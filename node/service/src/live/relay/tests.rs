@@ -30,7 +30,7 @@ fn arrival((origin, number): (u64, u64), owner: &str, n: i64) -> Arrival {
 
 fn add(store: &mut Store, arrival: &Arrival) {
     if store.is_new(arrival) {
-        store.insert(arrival, 1, 0);
+        store.insert(arrival, 1);
     }
 }
 
@@ -82,9 +82,8 @@ fn a_subscriber_gets_each_change_of_its_owner_once() {
     let mut inbox = inbox_of(&mut store, "ann", 0);
     add(&mut store, &arrival((1, 1), "ann", 0));
     add(&mut store, &arrival((1, 2), "bob", 0));
-    // The same row over another link, and the same key from another node.
+    // The same row over another link.
     add(&mut store, &arrival((1, 1), "ann", 0));
-    add(&mut store, &arrival((2, 1), "ann", 0));
     add(&mut store, &arrival((2, 2), "ann", 1));
     store.expire(100);
     assert_eq!(rows_of(&store, "ann"), [1]);
@@ -97,8 +96,8 @@ fn a_subscriber_gets_each_change_of_its_owner_once() {
 fn a_change_waits_for_a_state_that_is_as_new_as_its_row() {
     let mut store = store_for(100);
     let inbox = inbox_of(&mut store, "ann", 0);
-    store.insert(&arrival((1, 1), "ann", 0), 5, 0);
-    store.insert(&arrival((1, 2), "ann", 1), 9, 0);
+    store.insert(&arrival((1, 1), "ann", 0), 5);
+    store.insert(&arrival((1, 2), "ann", 1), 9);
     let unread = inbox.unread(8).unwrap();
     assert_eq!((unread.changes.len(), unread.has_more), (1, true));
     assert_eq!([4, 5, 9].map(|at| store.later_than(at).len()), [2, 1, 0]);
@@ -106,7 +105,7 @@ fn a_change_waits_for_a_state_that_is_as_new_as_its_row() {
     // This subscription began after the second row, on a state from before it.
     let mut late = inbox_of(&mut store, "ann", 0);
     late.begin_with(&store.later_than(8), 0);
-    store.insert(&arrival((1, 3), "ann", 2), 9, 0);
+    store.insert(&arrival((1, 3), "ann", 2), 9);
     let unread = late.unread(9).unwrap();
     assert_eq!((unread.changes.len(), unread.has_more), (2, false));
     late.advance(unread.to);
@@ -133,10 +132,10 @@ fn a_subscriber_that_falls_behind_learns_that_it_has_lost_changes() {
 #[test]
 fn a_new_user_of_a_name_learns_nothing_of_the_old_rows() {
     let mut store = store_for(100);
-    store.insert(&arrival((1, 1), "ann", 0), 5, 0);
-    store.insert(&arrival((1, 2), "ann", 1), 5, 0);
+    store.insert(&arrival((1, 1), "ann", 0), 5);
+    store.insert(&arrival((1, 2), "ann", 1), 5);
     let inbox = inbox_of(&mut store, "ann", 6);
-    store.insert(&arrival((1, 3), "ann", 1), 6, 6);
+    store.insert(&arrival((1, 3), "ann", 1), 6);
     store.remove_writer("ann", 6);
     assert_eq!(rows_of(&store, "ann"), [1]);
     assert_eq!(unread(&inbox), Some(vec![true]));

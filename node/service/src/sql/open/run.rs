@@ -488,10 +488,10 @@ impl InTransaction<'_, '_> {
         let holds = self.all_hold(&latest, expectations).await?;
         let rows = self.cx.service.relay_check().rows(commands);
         let rows = rows.map_err(|(_, error)| error)?;
-        if !holds {
+        let relay = self.cx.service.planning.relay();
+        if !holds || !relay.insert_new(index, rows).await? {
             return Err(conflict(&[]));
         }
-        self.cx.service.planning.relay().insert(index, rows);
         self.committed(latest.index, &[])
     }
 

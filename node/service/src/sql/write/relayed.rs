@@ -5,7 +5,7 @@ use types::Result;
 use types::command::Command;
 use types::ids::Term;
 
-use super::{Committer, Planned, Step, Unit, Unplanned};
+use super::{Committer, Planned, Step, Stop, Unit, Unplanned};
 use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
 use crate::state::consensus::View;
@@ -37,20 +37,22 @@ impl Committer<'_, '_> {
         &mut self,
         unit: &Unit<'_>,
     ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
-        // `Duet-Consistency: local` must not let a write pass with outdated rights.
-        let view = self
-            .cx
-            .service
-            .consensus
-            .linearizable_view(self.cx.call.deadline.at());
-        let view = view.await.map_err(|error| (unit.first, error.into()))?;
-        // The tables may have been replaced since this node decided to keep the request.
-        if !self.only_relays(unit, &view) {
-            return Err((unit.first, CallFailure::NotLeader));
-        }
-        match self.plan(&view, unit).await {
-            Ok(planned) if planned.waits_for.is_some() => Err((unit.first, CallFailure::NotLeader)),
-            planned => self.relay(unit, &view, planned),
+        let consensus = &self.cx.service.consensus;
+        loop {
+            // `Duet-Consistency: local` must not let a write pass with outdated rights.
+            let view = consensus.linearizable_view(self.cx.call.deadline.at());
+            let view = view.await.map_err(|error| (unit.first, error.into()))?;
+            // The tables may have been replaced since this node decided to keep the request.
+            if !self.only_relays(unit, &view) {
+                return Err((unit.first, CallFailure::NotLeader));
+            }
+            let planned = self.plan(&view, unit).await;
+            if planned.as_ref().is_ok_and(|of| of.waits_for.is_some()) {
+                return Err((unit.first, CallFailure::NotLeader));
+            }
+            if let Some(results) = self.relay(unit, &view, planned).await? {
+                return Ok(results);
+            }
         }
     }
 
@@ -70,16 +72,17 @@ impl Committer<'_, '_> {
             let audited = self.cx.audit(audits, term).await;
             audited.map_err(|failure| unit.failed(failure))?;
         }
-        Ok(self.relay(unit, view, planned)?)
+        self.relay(unit, view, planned).await?.ok_or(Stop::Outdated)
     }
 
-    /// Checks the commands of a unit that was planned on `view`, and inserts its rows.
-    fn relay(
+    /// Checks the commands of a unit that was planned on `view`, and inserts its rows. Returns
+    /// `None` if the unit must be planned again, because another write has taken one of its keys.
+    async fn relay(
         &self,
         unit: &Unit<'_>,
         view: &View,
         planned: Result<Planned, Unplanned>,
-    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
+    ) -> Result<Option<Vec<StatementResult>>, (usize, CallFailure)> {
         let (service, last) = (self.cx.service, unit.last());
         let mut planned = planned.map_err(|failed| (failed.at, failed.error.into()))?;
         let commands = std::mem::take(&mut planned.commands);
@@ -88,8 +91,11 @@ impl Committer<'_, '_> {
             let at = unit.first + planned.statement_of(command);
             (at.min(last), error.into())
         })?;
-        service.planning.relay().insert(view.index, rows);
+        let inserted = service.planning.relay().insert_new(view.index, rows).await;
+        if !inserted.map_err(|error| (last, error.into()))? {
+            return Ok(None);
+        }
         let results = self.with_receipt(planned.results, view.index, &[]);
-        results.map_err(|error| (last, error.into()))
+        results.map(Some).map_err(|error| (last, error.into()))
     }
 }

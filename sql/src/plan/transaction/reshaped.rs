@@ -1,17 +1,17 @@
-//! Finds the changes of definitions that can destroy or hide the concurrent writes of others.
+//! Finds the tables whose definitions a transaction changes.
 //!
-//! A migration copies rows or values, and then drops or renames the original. A new source of a
-//! topic follows a copy of the existing rows. Whatever others write between the copy and the commit
-//! would be in neither place.
+//! A migration fills a new column, drops or renames what it has copied, or adds a trigger or a
+//! source for the rows after those that it has read. It would miss whatever others write between
+//! its reads and its commit.
 
 use sql_catalog::catalog::versioned;
 use storage::Read;
 use storage::keys::Kind;
 use types::command::Write;
 use types::ids::TableId;
-use types::schema::{Column, Table};
+use types::schema::Table;
 
-/// A table whose definition changes in such a way.
+/// A table whose definition changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reshaped {
     /// The storage id of the table before the transaction.
@@ -31,31 +31,20 @@ pub(super) fn of(base: &dyn Read, write: &Write) -> storage::Result<Vec<Reshaped
         let Some(stored) = base.get(&change.key)? else {
             continue;
         };
-        let before = decode(versioned(&change.key, &stored)?.1)?;
-        if before.view.is_some() || before.is_temporary() {
+        let record = versioned(&change.key, &stored)?.1;
+        let before = decode(record)?;
+        if before.view.is_some() || before.is_temporary() || change.after.as_deref() == Some(record)
+        {
             continue;
         }
         let storage_id = before.storage_id();
         let after = change.after.as_deref().map(decode).transpose()?;
-        let kept = after.filter(|after| after.storage_id() == storage_id);
-        let loses_rows = kept.is_none();
-        if !kept.is_some_and(|after| shows_same_data(&before, &after)) {
-            reshaped.push(Reshaped {
-                storage_id,
-                loses_rows,
-            });
-        }
+        reshaped.push(Reshaped {
+            storage_id,
+            loses_rows: after.is_none_or(|after| after.storage_id() != storage_id),
+        });
     }
     Ok(reshaped)
-}
-
-/// Returns true if a row that is written under the old definition has the same names, values and
-/// messages as under the new one.
-fn shows_same_data(before: &Table, after: &Table) -> bool {
-    let is_kept = |old: &Column| after.column(old.id).is_some_and(|new| new.name == old.name);
-    (before.namespace_id, &before.name) == (after.namespace_id, &after.name)
-        && before.columns.iter().all(is_kept)
-        && before.routes == after.routes
 }
 
 /// Decodes the record of a table.

@@ -74,7 +74,9 @@ fn a_migration_fails_if_it_would_lose_a_concurrent_write() {
          DROP TABLE old",
         "CREATE TABLE new AS SELECT * FROM t; ALTER TABLE t RENAME TO old;
          ALTER TABLE new RENAME TO t",
-        "ALTER TABLE t ADD w TEXT; UPDATE t SET w = v; ALTER TABLE t DROP v",
+        "ALTER TABLE t ADD w TEXT; UPDATE t SET w = v",
+        "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$;
+         CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f(); UPDATE t SET v = v",
         "INSERT INTO copied SELECT * FROM t; TRUNCATE t",
         "ALTER TOPIC demo.out ADD SOURCE t ON INSERT; SELECT * FROM t",
         "SELECT * FROM t; DROP NAMESPACE demo CASCADE",
@@ -88,7 +90,7 @@ fn a_migration_fails_if_it_would_lose_a_concurrent_write() {
 #[test]
 fn a_harmless_migration_ignores_concurrent_writes() {
     for migration in [
-        "ALTER TABLE t ADD w TEXT; UPDATE t SET w = v",
+        "ALTER TABLE t ADD w TEXT",
         "ALTER TABLE t RENAME TO other",
         "ALTER TABLE t DROP v",
         "ALTER TOPIC demo.out ADD SOURCE t ON INSERT",
@@ -105,8 +107,8 @@ fn truncate_conflicts_with_new_rows_of_the_same_owner() {
             format!("TRUNCATE {table}"),
             format!("INSERT INTO {table} VALUES (2)"),
         );
-        // Ann has a row, and root has none.
-        for (who, other) in [("ann", "root"), ("root", "ann")] {
+        // Ann has a row, and Bob has none.
+        for (who, other) in [("ann", "bob"), ("bob", "ann")] {
             assert!(!commits((who, &truncate), (who, &insert)), "{who}: {table}");
             assert!(
                 commits((who, &truncate), (other, &insert)),

@@ -205,7 +205,7 @@ for (const [language, steps] of Object.entries(LANGUAGES)) {
     const file = join(app, "migrations", "0006_task.sql");
     const update = "UPDATE chat.todos SET task = upper(title)";
     fs.writeFileSync(file, migration(update));
-    await dev.prints(/^error: migrations\/0006_task.sql:3: .*EVERY USER/);
+    await dev.prints(/^error: migrations\/0006_task.sql:2: .*EVERY USER/);
     fs.writeFileSync(file, migration(`EXECUTE AS EVERY USER (${update})`));
     await dev.prints(/^applied migrations\/0006_task.sql/);
     await pageStarts(/^up to date/);

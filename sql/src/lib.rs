@@ -17,8 +17,9 @@ pub use plan::{
     Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
     DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, LeftTimes, Load, LoadedRows,
     Mark, NextExpiry, Plan, Planner, ReadAhead, Selection, ShownJobs, Spill, SpillSpace, StepInput,
-    Transaction, after_rollback, attach_request, cover_until, default_isolation, defined_tables,
-    every_user_params, job_answer, overlay, runs_query, session_defaults, skip_owner, steps_min,
+    Transaction, after_rollback, attach_request, attempted, attempted_by_text, attempted_by_words,
+    default_isolation, defined_tables, every_user_params, job_answer, overlay, runs_query,
+    session_defaults, skip_owner, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};

@@ -28,9 +28,6 @@ pub const PG_CANCEL_FORWARDS_PER_ADDRESS_MAX: usize = 16;
 pub const PG_CANCEL_FORWARD_MAX_MS: u64 = 3_000;
 /// Maximum number of settings that a PostgreSQL connection can change. Beyond: SQLSTATE 54000.
 pub const PG_SETTINGS_MAX: usize = 100;
-/// Number of failed or uncommitted EXECUTE AS that a session keeps for the guard on DROP. Beyond:
-/// it forgets the oldest.
-pub const PG_ATTEMPTS_MAX: usize = 8;
 /// Longest `application_name` of a startup message. Beyond: it is cut off, as in PostgreSQL.
 pub const PG_APPLICATION_NAME_MAX_BYTES: usize = 63;
 /// Maximum number of topics that one connection of a PostgreSQL client can LISTEN to. Beyond:

@@ -129,7 +129,7 @@ impl Session {
     pub async fn parse<'a>(&'a self, text: &'a str) -> PgWireResult<Sent<'a>> {
         match self.parsed(text).await {
             Ok(sent) => Ok(sent),
-            Err(error) => self.state.lock().await.check(None).and(Err(of(error))),
+            Err(error) => copies::refuse_text(&mut *self.state.lock().await, text, of(error)),
         }
     }
 
@@ -192,7 +192,8 @@ impl Session {
             let message = "SAVEPOINT can only be used in transaction blocks";
             return Err(of(SqlState::NoTransaction.invalid(message)));
         }
-        let mut outcome = self.run_in(&mut state, sent, params).await?;
+        let outcome = self.run_in(&mut state, sent, params).await;
+        let mut outcome = outcome.inspect_err(|_| copies::note_failed(&mut state, sent))?;
         if let Outcome::Rows(rows, _) = &mut outcome {
             rows.time_zone = state.chosen.time_zone.clone();
             rows.interval_style = state.chosen.settings.interval_style();
@@ -256,7 +257,8 @@ impl Session {
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
         let sent = self.parsed(text).await.map_err(of)?;
-        self.execute(state, &sent, params).await
+        let outcome = self.execute(state, &sent, params).await;
+        outcome.inspect_err(|_| copies::note_failed(state, &sent))
     }
 
     /// Runs a statement at the SQL service. The client can cancel it.
@@ -319,9 +321,10 @@ impl Session {
     async fn description(&self, text: &str, params: &ChosenTypes) -> PgWireResult<Described> {
         let sent = self.parse(text).await?;
         let mut state = self.state.lock().await;
-        state.check(Some(&sent))?;
+        (state.check(Some(&sent))).inspect_err(|_| copies::note_failed(&mut state, &sent))?;
         match &sent.action {
-            Action::Service => self.describe_in(&mut state, text, params).await.map_err(of),
+            Action::Service => (self.describe_in(&mut state, text, params).await.map_err(of))
+                .inspect_err(|_| copies::note_failed(&mut state, &sent)),
             Action::SetConfigAndLock(_, locks) => self
                 .describe_in(&mut state, locks, params)
                 .await
@@ -678,7 +681,7 @@ impl Session {
             params,
             ..BoundStatement::default()
         };
-        copies::send(state, sent, may_commit, &mut statement);
+        copies::send(state, sent, &mut statement);
         if statement
             .params
             .iter()
@@ -695,10 +698,8 @@ impl Session {
             statement.parsed = None;
         }
         let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());
-        let has_params = !statement.params.is_empty();
         let result = self.request_within(state, statement, deadline.ms, deadline.extension_ms);
         let result = result.await;
-        copies::note(state, sent, has_params, result.is_ok());
         result.map_err(|error| deadline.explain(error, may_commit))
     }
 
@@ -728,7 +729,7 @@ impl Session {
             let message = "the statement has no result";
             Error::new(ErrorCode::InternalError, message)
         })?;
-        types::copies::remember(&mut state.copies, &result.copies);
+        types::copies::remember(&mut state.copies, &result.copied);
         ResultRows::try_from(result)
     }
 

@@ -63,12 +63,8 @@ pub struct SessionState {
     pub tables: ClientTables,
     /// The numbers that the client has taken from sequences, for `currval` and `lastval`.
     pub numbers: Vec<TakenNumber>,
-    /// What the client's committed statements have copied out of USER tables.
+    /// The tables that the client has tried to update or copy.
     pub copies: Vec<Copied>,
-    /// Its statements that may have been meant to copy, see [`Copied::attempt`].
-    pub attempts: Vec<Copied>,
-    /// The name by which a DROP finds the client's jobs. `None` until a statement needs it.
-    pub script: Option<String>,
     /// The last log index that the client has seen. Later statements see at least this state.
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
@@ -187,8 +183,6 @@ impl SessionState {
             tables: ClientTables::default(),
             numbers: Vec::new(),
             copies: Vec::new(),
-            attempts: Vec::new(),
-            script: None,
             seen,
             continues_statement: false,
             was_told_jsonb: false,
@@ -664,7 +658,7 @@ impl SessionState {
                 self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
-                (self.copies, self.attempts, self.script) = Default::default();
+                self.copies.clear();
                 self.named.remove(None);
                 return Ok(Outcome::Deallocated(None, tag));
             }

@@ -125,7 +125,7 @@ pub const JOB_TURN_MS: u64 = 200;
 /// Maximum number of owners that commit in one step of EXECUTE AS EVERY USER. There are fewer after
 /// a step that fails, or takes longer than [`JOB_TURN_MS`].
 pub const JOB_STEP_OWNERS_MAX: usize = 256;
-/// Maximum number of entries in the field `copies` of a request. Beyond: 400 `INVALID_INPUT`.
+/// Maximum number of entries in the field `copied` of a request. Beyond: 400 `INVALID_INPUT`.
 pub const REQUEST_COPIES_MAX: usize = 1_000;
 /// The stored files of a user, with deleted ones that are not removed yet, may take this many times
 /// `user_max_bytes`. An upload beyond it: 400 `VALUE_TOO_LARGE`.
@@ -323,8 +323,6 @@ pub const FEW_ROWS_MAX: usize = 16;
 pub const MIGRATION_CONFLICTS_MAX: u32 = 3;
 /// Duration from which an attempt counts as slow. Any write locks its rows after one such conflict.
 pub const SLOW_ATTEMPT_MS: u64 = 1_000;
-/// Maximum length of the field `script` of a request. Beyond: 400 `INVALID_INPUT`.
-pub const SCRIPT_MAX_BYTES: usize = 1_024;
 /// Longest time for which writers of a contended row wait for one other writer. Beyond: they
 /// continue without a turn, and the first commit wins.
 pub const CONTENDED_TURN_MAX_MS: u64 = 1_000;

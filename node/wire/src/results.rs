@@ -50,10 +50,11 @@ pub struct ResultSet {
     /// committed, but its rows and its `row_count` are unknown. Otherwise absent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub result_lost: bool,
-    /// What a `dba` has copied out of USER tables, for `copies` of a later request. Usually absent.
+    /// The USER and STREAM tables that a `dba` has updated or copied, for `copied` of a later
+    /// request. Usually absent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
-    pub copies: Vec<types::copies::Copied>,
+    pub copied: Vec<types::copies::Copied>,
 }
 
 /// The rows of a result.

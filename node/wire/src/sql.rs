@@ -44,16 +44,19 @@ pub struct SqlRequest {
     /// If `statements` ends with an ACK: messages of its group to lease in the same commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<NextMessages>,
-    /// The `copies` of earlier results, in order. DROP is refused if it would lose a value that
-    /// they have missed.
+    /// The `copied` of earlier results, in order. DROP is refused if it would lose rows that these
+    /// statements have missed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
-    pub copies: Vec<types::copies::Copied>,
-    /// A name of at most 1,024 bytes that all requests of one migration share. DROP then also
-    /// checks their EXECUTE AS EVERY USER that have failed, or whose results were lost.
+    pub copied: Vec<types::copies::Copied>,
+    /// Any value marks the request as a migration. If it keeps losing to the writers of its tables,
+    /// its error is not retryable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<bool>)]
     pub script: Option<Param>,
+    /// If false, a query fails instead of hiding rows, as after `SET row_security = off`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_security: Option<bool>,
     // Without `next`, the following fields are ignored, whatever their types are.
     /// With `next`: a unique text of at most 255 bytes, by which a later consume can abandon these
     /// messages.

@@ -68,11 +68,10 @@ pub struct Session<'a> {
     pub rounds: Option<&'a Rounds>,
     /// Set if a background job runs the statement, which is then EXECUTE AS EVERY USER.
     pub step: Option<OwnersStep>,
-    /// What the earlier statements of the session have copied.
+    /// The tables that the earlier statements of the session have tried to update or copy.
     pub copies: &'a [Copied],
-    /// The name that the client has given to its session or file, see
-    /// [`types::job::EveryUser::script`].
-    pub script: Option<&'a str>,
+    /// True in DO, where the parameters of a statement are variables, and not the client's.
+    pub is_in_block: bool,
     /// The enum types that expressions can use. The planner sets this field.
     pub types: Option<&'a UserTypes>,
     /// The namespace with the temporary tables of the client's session, as it is in the latest
@@ -104,7 +103,7 @@ impl<'a> Session<'a> {
             rounds: None,
             step: None,
             copies: &[],
-            script: None,
+            is_in_block: false,
             types: None,
             temporary: None,
         }

@@ -1,8 +1,8 @@
 //! Tracks whether only its own session has written to a table since a copy for all owners began.
 //!
-//! A write of that session expects the last write to the table, and so extends [`Copied::covers`]
-//! to its own log entry. It is the last write in this entry (`raft/src/batcher.rs`). If another
-//! client was faster, the write is planned again, and extends nothing.
+//! A write of that session expects the last write to the table, and so extends the copy to its own
+//! log entry. It is the last write in this entry (`raft/src/batcher.rs`). If another client was
+//! faster, the write is planned again, and extends nothing.
 
 use sql_catalog::catalog::{PROVISIONAL_INDEX, versioned};
 use sql_catalog::failure::Result;
@@ -45,37 +45,37 @@ pub(super) fn extended(
     writes_to: impl Fn(TableId) -> bool,
 ) -> Result<Vec<Copied>> {
     let mut copies = Vec::new();
-    for copy in context.session.copies {
-        if let Some(since) = copy.covers
-            && let Some(id) = if_unwritten(context, copy.table, since)?
-            && writes_to(id)
+    let read = context.unexpected(Reason::Search);
+    for (table, since) in context.session.copies.iter().filter_map(Copied::covered) {
+        // The transaction of a copy already expects that nobody else writes.
+        if since != AT_COMMIT
+            && let Some(found) = context.catalog().table_by_id(&read, table)?
+            && writes_to(found.record.storage_id())
+            && let Some(id) = if_unwritten(context, table, since)?
         {
             expectations.push(table_unchanged(context.snapshot(), id)?);
-            copies.push(Copied {
-                covers: Some(AT_COMMIT),
-                ..copy.clone()
-            });
+            copies.push(Copied::Extended(table, AT_COMMIT));
         }
     }
     Ok(copies)
 }
 
-/// Lets the plan of a statement extend the copies of its session. A transaction would fail after a
-/// concurrent write, so there only a plan that expects the last write anyway does that.
+/// Lets the plan of a statement extend the copies of its session.
 pub(super) fn extend(context: &Context<'_>, plan: &mut Plan) -> Result<()> {
     if !plan.writes || plan.job.is_some() {
         return Ok(());
     }
-    let writes_to = |id| match context.in_transaction {
-        true => plan.locked_tables.contains(&id),
-        false => plan.commands.iter().any(|command| match &command.kind {
-            Some(CommandKind::Write(write)) => {
+    let writes_to = |id| {
+        let mut writes = plan.commands.iter().filter_map(|of| match &of.kind {
+            Some(CommandKind::Write(write)) => Some(write),
+            _ => None,
+        });
+        plan.locked_tables.contains(&id)
+            || writes.any(|write| {
                 let starts = write.delete_ranges.iter().map(|range| &range.start);
                 let mut keys = starts.chain(write.changes.iter().map(|change| &change.key));
                 keys.any(|key| rows::storage_id(key) == Some(id))
-            }
-            _ => false,
-        }),
+            })
     };
     let copies = extended(context, &mut plan.expectations, writes_to)?;
     plan.copies.splice(..0, copies);
@@ -89,19 +89,14 @@ pub(super) fn extend_in_job(
     since: LogIndex,
 ) -> Result<Vec<Expectation>> {
     let mut expectations = Vec::new();
-    for copy in copies.iter_mut().filter(|of| of.covers == Some(AT_COMMIT)) {
-        match if_unwritten(context, copy.table, since)? {
+    for copy in copies {
+        let Some((table, AT_COMMIT)) = copy.covered() else {
+            continue;
+        };
+        match if_unwritten(context, table, since)? {
             Some(id) => expectations.push(table_unchanged(context.snapshot(), id)?),
-            None => copy.covers = Some(0),
+            None => *copy = Copied::Complete(table, 0),
         }
     }
-    expectations.dedup();
     Ok(expectations)
-}
-
-/// Replaces [`AT_COMMIT`] with a log index.
-pub fn cover_until(copies: &mut [Copied], index: LogIndex) {
-    for copy in copies.iter_mut().filter(|of| of.covers == Some(AT_COMMIT)) {
-        copy.covers = Some(index);
-    }
 }

@@ -105,7 +105,12 @@ impl Planner {
         };
         if let Statement::EveryUser(every) = statement {
             context.require(Role::Dba, statement.kind())?;
-            let inner = self.describe(context.read, &every.statement, session, given);
+            // `row_security = off` is no reason to refuse a statement that reaches all owners.
+            let session = Session {
+                settings: None,
+                ..*session
+            };
+            let inner = self.describe(context.read, &every.statement, &session, given);
             let mut described = Box::pin(inner).await?;
             described.columns.iter_mut().for_each(add_owner);
             return Ok(described);
@@ -198,6 +203,7 @@ impl Planner {
         let session = Session {
             effective_user: user,
             ignores_policies: execute.ignores_policies,
+            settings: None,
             ..*session
         };
         let inner = &execute.statement;

@@ -17,12 +17,15 @@ use sql_catalog::work;
 use sql_syntax::statement::{DoBlock, DoHandler, DoRaise, DoStep, DoTargets, OTHERS, Statement};
 use sqlparser::ast::Expr;
 use types::copies::{Copied, remember};
+use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
 use self::values::{assigned, converted, first_row, is_true, query, takes_numbers};
 use self::variables::Variables;
 use super::context::Context;
+use super::copies::attempts::attempted_in;
+use super::copies::made_in_variables;
 use super::draft::Plan;
 use super::raised::message;
 use super::rows::references::Enforcer;
@@ -36,7 +39,7 @@ struct Progress {
     notices: Vec<String>,
     /// See [`Answer::Done::levels`].
     levels: BTreeMap<usize, String>,
-    /// What the statements have copied.
+    /// The records of the statements, in their order.
     copies: Vec<Copied>,
     /// The error that the innermost EXCEPTION is handling.
     caught: Option<Error>,
@@ -86,9 +89,16 @@ async fn run_block(
     let Some((handler, start)) = handlers.find(|of| catches(of, &error)).zip(start) else {
         return Err(error.into());
     };
+    let earlier_copies = start.copies.len();
     if is_found_later(context, block, &error, start).await? {
         return Err(error.into());
     }
+    // The block is rolled back, and its statements count as failed.
+    let undone = progress.copies.split_off(earlier_copies).into_iter();
+    let path = Vec::from_iter(context.session.namespaces().map(str::to_owned));
+    let attempts = attempted_in(block.all_steps(), &path);
+    let undone = undone.filter_map(Copied::uncommitted).chain(attempts);
+    progress.copies.extend(undone);
     progress.has_returned = false;
     progress.variables.describe(&error);
     let caught = progress.caught.replace(error);
@@ -315,9 +325,11 @@ async fn execute(
         let answer = Box::pin(planner.read(read, statement, session, params)).await?;
         return Ok(Plan::nothing(answer));
     }
-    let copies = [session.copies, &progress.copies].concat();
+    let mut copies = session.copies.to_vec();
+    remember(&mut copies, &progress.copies);
     let session = Session {
         copies: &copies,
+        is_in_block: true,
         ..*session
     };
     let plan = planner.plan(read, statement, &session, params, context.in_transaction);
@@ -332,7 +344,7 @@ async fn run_statement(
     progress: &mut Progress,
 ) -> Result<Plan> {
     let plan = execute(context, statement, progress).await?;
-    remember(&mut progress.copies, &plan.copies);
+    progress.copies.extend_from_slice(&plan.copies);
     match &plan.answer {
         Answer::Done {
             returning: None,
@@ -360,7 +372,11 @@ async fn run_into(
     if plan.waits() {
         return Ok(plan);
     }
-    remember(&mut progress.copies, &plan.copies);
+    progress.copies.extend_from_slice(&plan.copies);
+    if statement.is_read() && context.session.role >= Role::Dba {
+        let copies = made_in_variables(context, statement)?;
+        progress.copies.extend(copies);
+    }
     let Some((row, count)) = first_row(&mut plan) else {
         return Err(invalid("INTO used with a command that cannot return data").into());
     };

@@ -61,7 +61,7 @@ pub struct Plan {
     pub turns: Vec<(Vec<u8>, bool)>,
     /// The round that must be planned after this plan, which then has no `answer`.
     pub next_round: Option<Box<Round>>,
-    /// What the statement copies, see [`Session::copies`].
+    /// The tables that the statement updates or copies, see [`Session::copies`].
     pub copies: Vec<Copied>,
 }
 

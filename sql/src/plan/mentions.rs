@@ -1,18 +1,16 @@
-//! Finds the tables and columns that a statement names, from its syntax alone.
+//! Finds the tables that a statement names, from its syntax alone.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use sql_syntax::names::{QualifiedName, fold, last_part};
+use sql_query::params;
+use sql_syntax::names::{QualifiedName, fold};
 use sql_syntax::statement::{
     Assignment, ConflictAction, InsertSource, InsertValue, MergeAction, Statement,
 };
 use sql_syntax::visitors::visit;
-use sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select,
-    SelectItem, SelectItemQualifiedWildcardKind, TableFactor, Visit, Visitor,
-};
+use sqlparser::ast::{Expr, Query, Select, TableFactor, Visit, Visitor};
 
 /// Returns all tables that a statement mentions, also in subqueries.
 pub(super) fn tables_of(statement: &Statement) -> Vec<QualifiedName> {
@@ -24,37 +22,23 @@ pub(super) fn tables_of(statement: &Statement) -> Vec<QualifiedName> {
 
 /// Same as [`tables_of`], but returns a table once for each mention.
 pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
-    let mut mentions = Mentions::default();
-    mentions.statement(statement, false);
-    mentions.tables.into_iter().map(|of| of.name).collect()
+    let tables = Mentions::of(statement).tables;
+    tables.into_iter().map(|(name, _)| name).collect()
 }
 
-/// The tables of a statement, and the names in the expressions on which its changes depend.
+/// The tables of a statement, and what it does with their rows.
 #[derive(Default)]
 pub(super) struct Mentions {
-    /// The tables, except those that WITH defines.
-    pub tables: Vec<Mention>,
-    /// The names of columns and whole rows, each with its qualifier. `None` unless they are
-    /// collected.
-    names: Option<BTreeSet<(Place, String, Option<String>)>>,
-    /// The place that is being visited.
-    place: Place,
-    /// The WITH clauses around that place, with the innermost one last.
+    /// The tables, except those that WITH defines. Each has true unless the statement only inserts
+    /// into it at this place.
+    tables: Vec<(QualifiedName, bool)>,
+    /// True unless the statement only reads and deletes rows.
+    pub stores_values: bool,
+    /// True if a WHERE, or the ON of MERGE, has a parameter. The subqueries in SET do not count,
+    /// because they select none of the rows that change.
+    pub selects_by_param: bool,
+    /// The WITH clauses around the place that is being visited, with the innermost one last.
     scopes: Vec<Scope>,
-    /// True if the next SELECT is that of EXISTS, whose columns nobody reads.
-    is_in_exists: bool,
-}
-
-/// The part of a statement in which a name stands.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
-    /// One from which all changes can get their values.
-    #[default]
-    Source,
-    /// The new value of this column in an UPDATE.
-    Value(String),
-    /// The WHERE of an UPDATE.
-    Condition,
 }
 
 /// The names that a WITH clause defines.
@@ -65,50 +49,35 @@ struct Scope {
     visible: usize,
 }
 
-/// One place at which a statement names a table.
-pub(super) struct Mention {
-    pub name: QualifiedName,
-    /// The name of its rows in expressions.
-    called: String,
-    /// True unless the statement only inserts into the table.
-    pub is_read: bool,
-    /// The columns that the statement assigns, or none if it adds rows. `None` if it does neither.
-    pub written: Option<Vec<String>>,
-    /// The columns that are NULL in all rows which the statement updates.
-    pub nulls: Vec<String>,
-}
-
 impl Mentions {
     pub fn of(statement: &Statement) -> Mentions {
-        let mut mentions = Mentions {
-            names: Some(BTreeSet::new()),
-            ..Mentions::default()
-        };
-        mentions.statement(statement, false);
+        let mut mentions = Mentions::default();
+        mentions.statement(statement);
         mentions
     }
 
-    /// Returns true if a place may read this column of a table.
-    pub fn uses(&self, place: &Place, table: &Mention, column: &str) -> bool {
-        let has = |name: &str, qualifier: Option<&String>| {
-            let name = (place.clone(), name.to_owned(), qualifier.cloned());
-            self.names.as_ref().is_some_and(|all| all.contains(&name))
-        };
-        has(column, None) || has(column, Some(&table.called)) || has(&table.called, None)
+    /// Returns the tables whose rows the statement reads.
+    pub fn read(&self) -> Vec<QualifiedName> {
+        let read = self.tables.iter().filter(|(_, is_read)| *is_read);
+        read.map(|(name, _)| name.clone()).collect()
     }
 
-    /// `is_part` is true in a WITH clause, where later parts read the rows of RETURNING.
-    fn statement(&mut self, statement: &Statement, is_part: bool) {
+    fn statement(&mut self, statement: &Statement) {
+        use Statement::{CreateTableAs, Insert, Merge, Update};
+        self.stores_values |= matches!(
+            statement,
+            CreateTableAs(_) | Insert(_) | Merge(_) | Update(_)
+        );
         match statement {
             Statement::Select(query) | Statement::LeaderSelect(query) => self.part(&**query),
             Statement::CreateTableAs(create) => self.part(&*create.query),
             Statement::Truncate(truncate) => {
                 for table in &truncate.tables {
-                    self.add(table, None, true, None);
+                    self.tables.push((table.clone(), true));
                 }
             }
             Statement::Insert(insert) => {
-                let called = self.add(&insert.table, insert.alias.as_ref(), false, Some(&[]));
+                self.tables.push((insert.table.clone(), false));
                 self.source(&insert.source);
                 if let Some(ConflictAction::Update {
                     assignments,
@@ -116,39 +85,31 @@ impl Mentions {
                 }) = insert.on_conflict.as_ref().map(|clause| &clause.action)
                 {
                     self.assignments(assignments);
+                    self.condition(selection.as_ref());
                     self.part(selection);
                 }
-                self.returning(&insert.returning, called, is_part);
+                self.part(&insert.returning);
             }
             Statement::Publish(publish) => self.source(&publish.source),
             Statement::Update(update) => {
-                let set = update.assignments.as_slice();
-                let called = self.add(&update.table, update.alias.as_ref(), true, Some(set));
-                if let Some((table, condition)) =
-                    self.tables.last_mut().zip(update.selection.as_ref())
-                {
-                    table.nulls = nulls(condition);
-                }
-                for Assignment { column, value } in set {
-                    self.place = Place::Value(column.clone());
-                    self.value(value);
-                }
-                self.place = Place::Source;
+                self.tables.push((update.table.clone(), true));
+                self.assignments(&update.assignments);
                 self.part(&update.from);
-                self.place = Place::Condition;
+                self.condition(update.selection.as_ref());
                 self.part(&update.selection);
-                self.place = Place::Source;
-                self.returning(&update.returning, called, is_part);
+                self.part(&update.returning);
             }
             Statement::Delete(delete) => {
-                let called = self.add(&delete.table, delete.alias.as_ref(), true, None);
+                self.tables.push((delete.table.clone(), true));
                 self.part(&delete.using);
+                self.condition(delete.selection.as_ref());
                 self.part(&delete.selection);
-                self.returning(&delete.returning, called, is_part);
+                self.part(&delete.returning);
             }
             Statement::Merge(merge) => {
-                self.add(&merge.table, merge.alias.as_ref(), true, Some(&[]));
+                self.tables.push((merge.table.clone(), true));
                 self.part(&merge.source);
+                self.condition(Some(&merge.condition));
                 self.part(&merge.condition);
                 for clause in &merge.clauses {
                     self.part(&clause.condition);
@@ -167,10 +128,10 @@ impl Mentions {
                 for part in &with.parts {
                     // The queries in a part do not end it.
                     self.enter(Vec::new(), false);
-                    self.statement(&part.statement, true);
+                    self.statement(&part.statement);
                     self.leave();
                 }
-                self.statement(&with.statement, is_part);
+                self.statement(&with.statement);
                 self.leave();
             }
             _ => {}
@@ -189,33 +150,9 @@ impl Mentions {
         }
     }
 
-    /// Adds a table, and returns the name of its rows.
-    fn add(
-        &mut self,
-        name: &QualifiedName,
-        alias: Option<&String>,
-        is_read: bool,
-        written: Option<&[Assignment]>,
-    ) -> String {
-        let called = alias.unwrap_or(&name.name).clone();
-        self.tables.push(Mention {
-            name: name.clone(),
-            called: called.clone(),
-            is_read,
-            written: written.map(|all| all.iter().map(|set| set.column.clone()).collect()),
-            nulls: Vec::new(),
-        });
-        called
-    }
-
-    fn name(&mut self, name: impl FnOnce() -> Option<String>) {
-        self.qualified_name(|| Some((name()?, None)));
-    }
-
-    fn qualified_name(&mut self, name: impl FnOnce() -> Option<(String, Option<String>)>) {
-        if let Some(names) = &mut self.names {
-            names.extend(name().map(|(name, of)| (self.place.clone(), name, of)));
-        }
+    fn condition(&mut self, condition: Option<&Expr>) {
+        let has_param = |of: &Expr| params::highest(of).is_ok_and(|highest| highest > 0);
+        self.selects_by_param = self.selects_by_param || condition.is_some_and(has_param);
     }
 
     fn part(&mut self, node: &impl Visit) {
@@ -237,49 +174,12 @@ impl Mentions {
     }
 
     fn assignments(&mut self, assignments: &[Assignment]) {
+        let selects_by_param = self.selects_by_param;
         for set in assignments {
             self.value(&set.value);
         }
+        self.selects_by_param = selects_by_param;
     }
-
-    fn returning(&mut self, items: &Option<Vec<SelectItem>>, called: String, is_part: bool) {
-        let names = self.names.take_if(|_| !is_part);
-        self.part(items);
-        if self.has_wildcard(items.as_deref().unwrap_or_default()) {
-            self.name(|| Some(called));
-        }
-        self.names = self.names.take().or(names);
-    }
-
-    /// Adds the tables of items such as `t.*`, and returns true if there is a lone `*`.
-    fn has_wildcard(&mut self, items: &[SelectItem]) -> bool {
-        for item in items {
-            if let SelectItem::QualifiedWildcard(kind, _) = item
-                && let SelectItemQualifiedWildcardKind::ObjectName(table) = kind
-            {
-                self.name(|| last_part(table));
-            }
-        }
-        items.iter().any(|of| matches!(of, SelectItem::Wildcard(_)))
-    }
-}
-
-/// Returns the columns that a condition requires to be NULL.
-fn nulls(condition: &Expr) -> Vec<String> {
-    let (mut found, mut pending) = (Vec::new(), vec![condition]);
-    while let Some(part) = pending.pop() {
-        match part {
-            Expr::Nested(inner) => pending.push(inner),
-            Expr::BinaryOp { left, op, right } if *op == BinaryOperator::And => {
-                pending.extend([&**left, &**right]);
-            }
-            Expr::IsNull(operand) if let Expr::Identifier(name) = &**operand => {
-                found.push(fold(name));
-            }
-            _ => {}
-        }
-    }
-    found
 }
 
 impl Visitor for Mentions {
@@ -301,34 +201,7 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Infallible> {
-        let is_read = !std::mem::take(&mut self.is_in_exists);
-        if is_read && self.names.is_some() && self.has_wildcard(&select.projection) {
-            let mut from = Mentions::default();
-            from.part(&select.from);
-            for table in from.tables {
-                self.name(|| Some(table.called));
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
-        match expr {
-            Expr::Identifier(name) => self.name(|| Some(fold(name))),
-            Expr::CompoundIdentifier(parts) if let [.., table, name] = parts.as_slice() => {
-                self.qualified_name(|| Some((fold(name), Some(fold(table)))));
-            }
-            Expr::Exists { subquery, .. } => self.is_in_exists = subquery.with.is_none(),
-            Expr::QualifiedWildcard(table, _) => self.name(|| last_part(table)),
-            Expr::Function(call) if let FunctionArguments::List(list) = &call.args => {
-                for argument in &list.args {
-                    if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(of)) = argument {
-                        self.name(|| last_part(of));
-                    }
-                }
-            }
-            _ => {}
-        }
+        self.condition(select.selection.as_ref());
         ControlFlow::Continue(())
     }
 
@@ -336,7 +209,6 @@ impl Visitor for Mentions {
         // With arguments, the name is that of a function.
         let TableFactor::Table {
             name: relation,
-            alias,
             args: None,
             ..
         } = factor
@@ -350,16 +222,7 @@ impl Visitor for Mentions {
         if namespace.is_none() && self.scopes.iter().any(defines) {
             return ControlFlow::Continue(());
         }
-        let other = alias.as_ref().map(|alias| fold(&alias.name));
-        let called = self.add(
-            &QualifiedName { namespace, name },
-            other.as_ref(),
-            true,
-            None,
-        );
-        if alias.as_ref().is_some_and(|of| !of.columns.is_empty()) {
-            self.name(|| Some(called));
-        }
+        self.tables.push((QualifiedName { namespace, name }, true));
         ControlFlow::Continue(())
     }
 }

@@ -57,7 +57,7 @@ pub use self::accounts::current_grants::CurrentGrants;
 use self::accounts::{default_privileges, every_user, execute_as, grants, users};
 pub use self::context::Planner;
 use self::context::{Context, may_act_as};
-pub use self::coverage::cover_until;
+pub use self::copies::attempts::{attempted, attempted_by_text, attempted_by_words};
 pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
 use self::expected::Lookups;
@@ -135,10 +135,7 @@ impl Planner {
         let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
         let planned = planned.and_then(|plan| new_expressions::guard(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
-        let planned = match planned {
-            Ok(plan) => copies::follow(&context, statement, plan).await,
-            failed => failed,
-        };
+        let planned = planned.and_then(|plan| copies::follow(&context, statement, plan));
         // If the storage fails in a function such as nextval, the query returns an ordinary error.
         // So check for the original failure.
         if let Some(failure) = sequences.take_failure() {

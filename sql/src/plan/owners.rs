@@ -10,38 +10,30 @@ use sql_catalog::work;
 use sql_syntax::names::QualifiedName;
 use storage::keys::rows as keys;
 use storage::{Direction, KeyRange, Read, purges};
-use types::ids::ColumnId;
 use types::schema::Table;
 use types::value::DataType;
 
 use super::context::Context;
 
-/// A table that a name stands for.
-pub(super) struct BaseTable {
-    pub table: Arc<Table>,
-    /// The columns that a view uses, if the name is that of a view.
-    pub columns: Option<Vec<ColumnId>>,
-}
-
 /// Returns the table with this name, or all tables that the view reads. Returns none for a system
 /// table or an unknown name.
-pub(super) fn base_tables(context: &Context<'_>, name: &QualifiedName) -> Result<Vec<BaseTable>> {
+pub(super) fn base_tables(context: &Context<'_>, name: &QualifiedName) -> Result<Vec<Arc<Table>>> {
     let (catalog, read) = (context.catalog(), context.unexpected(Reason::Query));
     let mut pending = Vec::new();
     for namespace in context.session.path_of(name).unwrap_or_default() {
         if let Some(found) = catalog.table(&read, namespace, &name.name)? {
-            pending.push((found.record, None));
+            pending.push(found.record);
             break;
         }
     }
     let (mut tables, mut views) = (Vec::new(), BTreeSet::new());
-    while let Some((table, columns)) = pending.pop() {
+    while let Some(table) = pending.pop() {
         match &table.view {
-            None => tables.push(BaseTable { table, columns }),
+            None => tables.push(table),
             Some(view) if views.insert(table.id) => {
                 for source in &view.sources {
                     let found = catalog.table_by_id(&read, source.table_id)?;
-                    pending.extend(found.map(|of| (of.record, Some(source.columns.clone()))));
+                    pending.extend(found.map(|of| of.record));
                 }
             }
             Some(_) => {}

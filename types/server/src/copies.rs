@@ -1,172 +1,103 @@
-//! What a session has copied out of the columns of USER tables, and for which owners.
+//! The USER and STREAM tables that a session has tried to update or copy
+//! (docs/adr/0098-rules-for-migrations.md).
 //!
-//! The planner refuses a DROP that would lose a value which such a copy has missed. The result of a
-//! statement has these records, and its client sends them with a later one. An error has none, so
-//! the record of a job keeps them too.
+//! The result of a statement has new records, and its client sends all of them with a later
+//! statement. The planner refuses a DROP that they do not allow.
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ColumnId, LogIndex, TableId};
-use crate::schema::{Column, Table};
+use crate::ids::{LogIndex, TableId};
 
-/// Maximum number of copies that a session remembers. Beyond: it forgets the oldest one.
+/// Maximum number of records of a session. Beyond: they become [`Copied::AnyTable`].
 pub const COPIES_MAX: usize = 256;
-/// Maximum number of owners that one copy names. Beyond: it counts as a copy for all owners.
-pub const COPY_OWNERS_MAX: usize = 1_000;
-/// Maximum size of the text and the parameters that a copy keeps. Beyond: it cannot be repeated.
-pub const COPY_STATEMENT_MAX_BYTES: usize = 4_096;
-/// The value of [`Copied::covers`] in a plan. The log index of its commit replaces it.
+/// The log index of a record in a plan. The index of its commit replaces it.
 pub const AT_COMMIT: LogIndex = LogIndex::MAX;
 /// The advice of errors about a change that is too large, or that loses to other writers.
 pub const WAY_TO_REWRITE: &str = "To rewrite a column of a large or busy table, add a column, keep \
     it current with a trigger, copy with EXECUTE AS EVERY USER or by ranges of keys, deploy, and \
     drop the trigger and the old column together; see docs/migrations.md#rewriting-a-column";
 
-/// A part of a write whose values depend on columns of a table with owners.
+/// What a session knows about its updates and copies of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copied {
-    /// The table that was read.
-    pub table: TableId,
-    /// Its columns that were read. Empty for another plain write that has skipped owners.
-    pub columns: Vec<NamedColumn>,
-    /// The table that was written.
-    pub into: TableId,
-    /// Its column that was assigned. `None` for new rows.
-    pub assigned: Option<NamedColumn>,
-    /// True if the columns have only selected the rows of an UPDATE.
-    pub is_condition: bool,
-    /// True if the UPDATE has only changed rows in which the assigned column was NULL.
-    pub fills_nulls: bool,
-    /// The owners whose rows were read.
-    pub owners: Owners,
-    /// The statement, so that a DROP can try it again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub statement: Option<CopyStatement>,
-    /// For EXECUTE AS EVERY USER: the log index up to which only the session has written to the
-    /// table since the copy began. 0 if another client has, or if the copy has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub covers: Option<LogIndex>,
-}
-
-/// A statement with the parts of its session that decide its meaning. The fields are those of
-/// [`crate::job::EveryUser`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct CopyStatement {
-    /// SQL text, without EXECUTE AS EVERY USER.
-    pub text: String,
-    /// Its parameters, encoded as the fields of a row.
-    pub params: Vec<u8>,
-    /// The type that the client has declared for each parameter.
-    pub param_types: Vec<Option<String>>,
-    /// The namespace for unqualified names.
-    pub namespace: Option<String>,
-    /// The session's `search_path`.
-    pub search_path: Vec<String>,
-    /// The session's time zone. `None` for UTC.
-    pub time_zone: Option<String>,
-}
-
-/// The id and the name of a column. RENAME keeps the id, and a change of the type keeps the name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NamedColumn(pub ColumnId, pub String);
-
-impl NamedColumn {
-    /// Returns the id and the name of a column.
-    pub fn of(column: &Column) -> NamedColumn {
-        NamedColumn(column.id, column.name.clone())
-    }
-
-    /// Returns the position of the column in a later definition of its table.
-    pub fn position(&self, table: &Table) -> Option<usize> {
-        let by_id = table.columns.iter().position(|of| of.id == self.0);
-        by_id.or_else(|| table.columns.iter().position(|of| of.name == self.1))
-    }
-}
-
-/// The owners for whom a statement has run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Owners {
-    /// Its caller, because it has named nobody.
-    Caller(String),
-    /// Those of EXECUTE AS USER.
-    Named(Vec<String>),
-    /// All, as in EXECUTE AS EVERY USER.
-    All,
+#[serde(rename_all = "snake_case")]
+pub enum Copied {
+    /// Each of them was a successful EXECUTE AS EVERY USER. From the start of the first one up to
+    /// this log index, only the session has written to the table. 0 if another client has.
+    Complete(TableId, LogIndex),
+    /// The session's own write has moved the log index of a complete copy.
+    Extended(TableId, LogIndex),
+    /// One of them was another statement, has failed, or is not committed.
+    Partial(TableId),
+    /// One of them has failed. An error has no records, so the client knows only a name.
+    Named {
+        /// The namespace before the name, if the statement has one.
+        namespace: Option<String>,
+        /// The name of a table or view.
+        name: String,
+        /// The namespaces in which the statement has looked for unqualified names.
+        path: Vec<String>,
+    },
+    /// The planner has replaced all earlier names with their tables.
+    Resolved,
+    /// Every table counts as partly copied.
+    AnyTable,
 }
 
 impl Copied {
-    /// Returns the record of an EXECUTE AS whose success the session has not seen. A DROP finds its
-    /// tables and columns in the text.
-    pub fn attempt(statement: CopyStatement) -> Copied {
-        Copied {
-            table: 0,
-            columns: Vec::new(),
-            into: 0,
-            assigned: None,
-            is_condition: false,
-            fills_nulls: false,
-            owners: Owners::All,
-            statement: Some(statement),
-            covers: None,
+    /// Returns the table, if the record is about a known one.
+    pub fn table(&self) -> Option<TableId> {
+        match self {
+            Copied::Complete(id, _) | Copied::Extended(id, _) | Copied::Partial(id) => Some(*id),
+            Copied::Named { .. } | Copied::Resolved | Copied::AnyTable => None,
         }
     }
 
-    /// Returns the statement of an [`attempt`](Copied::attempt).
-    pub fn attempted(&self) -> Option<&CopyStatement> {
-        self.statement.as_ref().filter(|_| self.table == 0)
+    /// Returns the table and the log index of a complete copy.
+    pub fn covered(&self) -> Option<(TableId, LogIndex)> {
+        match self {
+            Copied::Complete(id, index) | Copied::Extended(id, index) => Some((*id, *index)),
+            _ => None,
+        }
     }
 
-    /// Returns true if both read and write the same columns in the same way.
-    fn has_columns_of(&self, other: &Copied) -> bool {
-        let kind = |of: &Copied| (of.table, of.into, of.is_condition, of.fills_nulls);
-        kind(self) == kind(other)
-            && self.columns == other.columns
-            && self.assigned == other.assigned
+    /// Returns true for [`Copied::Named`].
+    pub fn is_name(&self) -> bool {
+        matches!(self, Copied::Named { .. })
     }
 
-    /// Returns true if one record can stand for both. Different statements for all owners can each
-    /// copy a part of the rows, so all of them are kept.
-    fn is_like(&self, other: &Copied) -> bool {
-        self.has_columns_of(other)
-            && match (&self.owners, &other.owners) {
-                (Owners::Caller(_), Owners::Caller(_)) => true,
-                (Owners::Caller(_), _) | (_, Owners::Caller(_)) => false,
-                _ => self.statement == other.statement,
-            }
+    /// Returns the record that holds if the statement with this one is not committed.
+    pub fn uncommitted(self) -> Option<Copied> {
+        match self {
+            Copied::Complete(table, _) => Some(Copied::Partial(table)),
+            Copied::Extended(..) => None,
+            other => Some(other),
+        }
     }
 }
 
-/// Adds copies to the end of a session's list. Each replaces an earlier one of the same columns.
+/// Adds records to those of a session. Each replaces the earlier one of its table.
 pub fn remember<'a>(all: &mut Vec<Copied>, new: impl IntoIterator<Item = &'a Copied>) {
     for copy in new {
-        let earlier = all.iter().position(|of| of.is_like(copy));
-        let earlier = earlier.map(|at| all.remove(at));
-        let is_same = (earlier.as_ref()).is_none_or(|of| of.statement == copy.statement);
-        let covers = copy.covers.or(earlier.as_ref().and_then(|of| of.covers));
-        let owners = match (earlier.map(|of| of.owners), &copy.owners) {
-            (Some(Owners::Named(mut names)), Owners::Named(more)) => {
-                names.extend_from_slice(more);
-                names.sort_unstable();
-                names.dedup();
-                match names.len() > COPY_OWNERS_MAX {
-                    true => Owners::All,
-                    false => Owners::Named(names),
-                }
-            }
-            (Some(Owners::All), _) => Owners::All,
-            (_, owners) => owners.clone(),
-        };
-        if all.len() >= COPIES_MAX {
-            all.remove(0);
+        if *copy == Copied::Resolved {
+            all.retain(|of| !of.is_name());
+            continue;
         }
-        all.push(Copied {
-            owners,
-            statement: copy.statement.clone().filter(|_| is_same),
-            covers,
-            ..copy.clone()
-        });
+        all.retain(|of| of != copy && (of.table().is_none() || of.table() != copy.table()));
+        all.push(copy.clone());
+        if all.len() > COPIES_MAX {
+            *all = vec![Copied::AnyTable];
+        }
+    }
+}
+
+/// Replaces [`AT_COMMIT`] with a log index.
+pub fn cover_until(copies: &mut [Copied], committed: LogIndex) {
+    for copy in copies {
+        if let Copied::Complete(_, index @ AT_COMMIT) | Copied::Extended(_, index @ AT_COMMIT) =
+            copy
+        {
+            *index = committed;
+        }
     }
 }
 
@@ -174,37 +105,13 @@ pub fn remember<'a>(all: &mut Vec<Copied>, new: impl IntoIterator<Item = &'a Cop
 mod tests {
     use super::*;
 
-    fn copy(table: TableId, owners: Owners) -> Copied {
-        Copied {
-            table,
-            columns: vec![NamedColumn(1, "a".into())],
-            into: 9,
-            assigned: None,
-            is_condition: false,
-            fills_nulls: false,
-            owners,
-            statement: None,
-            covers: None,
-        }
-    }
-
     #[test]
-    fn the_list_of_a_session_is_bounded() {
-        let (mut all, plain) = (Vec::new(), copy(1, Owners::Caller("root".into())));
-        let named = |n: usize| copy(1, Owners::Named(vec![n.to_string()]));
-        remember(&mut all, [&plain, &named(0), &named(1), &named(0), &plain]);
-        let both = copy(1, Owners::Named(vec!["0".into(), "1".into()]));
-        assert_eq!(all, [both, plain.clone()]);
-
-        remember(
-            &mut all,
-            &Vec::from_iter((0..COPY_OWNERS_MAX + 2).map(named)),
-        );
-        assert_eq!(all, [plain, copy(1, Owners::All)]);
-
-        let others = (2..).take(COPIES_MAX).map(|table| copy(table, Owners::All));
-        let others = Vec::from_iter(others);
-        remember(&mut all, &others);
-        assert_eq!(all, others);
+    fn a_session_with_too_many_records_forgets_no_table() {
+        let mut all = vec![Copied::Complete(1, 7)];
+        let partial = Vec::from_iter((1..).take(COPIES_MAX).map(Copied::Partial));
+        remember(&mut all, &partial);
+        assert_eq!(all, partial);
+        remember(&mut all, [&Copied::Partial(0), &Copied::Resolved]);
+        assert_eq!(all, [Copied::AnyTable]);
     }
 }

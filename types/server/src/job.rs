@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::copies::{Copied, NamedColumn};
+use crate::copies::Copied;
 use crate::error::Subject;
 use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
@@ -115,12 +115,12 @@ pub struct EveryUser {
     pub time_zone: Option<String>,
     /// The tables whose owners count, with the columns that they had at the start.
     pub tables: Vec<(TableId, Vec<NamedColumn>)>,
-    /// The columns that the statement copies.
-    pub copies: Vec<Copied>,
-    /// The name that the client has given to its session or file. A DROP there finds `copies` by
-    /// it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub script: Option<String>,
+    /// The records that the session gets if the job succeeds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copied: Vec<Copied>,
+    /// An empty list, without which members with version 14 of apply cannot read the record.
+    #[serde(skip_deserializing)]
+    pub copies: [(); 0],
     /// Number of owners that have committed.
     pub owners_done: u64,
     /// The owners for whom the statement has failed.
@@ -130,6 +130,19 @@ pub struct EveryUser {
     /// True if the remaining owners are left out after a failure.
     pub is_stopped: bool,
 }
+
+impl EveryUser {
+    /// Returns true if the statement may update or copy rows of this table, or copy rows into it.
+    pub fn may_copy(&self, table: TableId) -> bool {
+        let is_copied = |of: &Copied| matches!(of, Copied::Complete(..) | Copied::Partial(_));
+        let only_deletes = self.tag == "DELETE" && !self.copied.iter().any(is_copied);
+        !only_deletes && self.tables.iter().any(|(id, _)| *id == table)
+    }
+}
+
+/// The id and the name of a column. RENAME keeps the id, and a change of the type keeps the name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedColumn(pub ColumnId, pub String);
 
 /// An UPDATE, a DELETE, or an ALTER TABLE that copies all rows, if the rows do not fit into one log
 /// entry.

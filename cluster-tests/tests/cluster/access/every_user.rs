@@ -95,7 +95,7 @@ async fn it_has_the_rights_of_its_dba_and_writes_only_the_owners_rows() {
     for sql in [SUMS, "EXECUTE AS EVERY USER (UPDATE app.t SET n = 0)"] {
         dba.refused(sql, 403, "PERMISSION_DENIED").await;
     }
-    admin.ok("DELETE FROM app.t").await;
+    admin.ok("EXECUTE AS USER 'root' (DELETE FROM app.t)").await;
     assert_eq!(dba.cells(SUMS).await, sums);
     let lines = "SELECT actor_user_id, target FROM system.audit_log
                  WHERE action = 'EXECUTE AS EVERY USER' AND details = 'INSERT' AND target LIKE '%copy%'";
@@ -206,7 +206,8 @@ async fn many_owners_and_a_large_one_need_several_rounds() {
 async fn no_stored_response_has_the_rows_of_a_purged_owner() {
     let (cluster, admin) = notes(1).await;
     let query = "EXECUTE AS EVERY USER (SELECT title FROM app.t)";
-    let in_transaction = format!("BEGIN; {query}; UPDATE app.t SET n = 1; COMMIT");
+    let write = "EXECUTE AS USER 'ann' (UPDATE app.t SET n = 1)";
+    let in_transaction = format!("BEGIN; {query}; {write}; COMMIT");
     for is_purged in [false, true] {
         for (key, sql) in [("alone", query), ("with others", &in_transaction)] {
             let once = [("Idempotency-Key", key)];

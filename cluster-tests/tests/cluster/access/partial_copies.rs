@@ -1,296 +1,264 @@
-//! A migration cannot drop values that its copy has missed.
+//! An administrator's statement skips no rows of other owners, and a DROP loses none that a copy
+//! has missed.
+
+use std::process::Stdio;
 
 use cluster_tests::{Cluster, User};
 use serde_json::json;
+use tokio::io::AsyncWriteExt;
+use tokio_postgres::Client;
 
 use crate::postgres::clients::root;
+use crate::transactions::open_transactions::Open;
 
-const SETUP: &str = "
-    DROP NAMESPACE IF EXISTS app CASCADE; CREATE NAMESPACE app;
-    CREATE USER TABLE app.t (id INT PRIMARY KEY, title TEXT, new TEXT, unused TEXT);
-    CREATE USER TABLE app.other (id INT PRIMARY KEY, title TEXT, new TEXT, unused TEXT);
+const TABLES: &str = "
+    DROP NAMESPACE IF EXISTS app CASCADE; CREATE NAMESPACE app; USE app;
+    CREATE USER TABLE t (id INT PRIMARY KEY, title TEXT, new TEXT, helper TEXT);
+    CREATE USER TABLE other (id INT PRIMARY KEY, title TEXT, new TEXT, helper TEXT);
+    CREATE VIEW v AS SELECT id FROM t";
+const ROWS: &str = "
     EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (1, 'a'));
     EXECUTE AS USER 'bob' (INSERT INTO app.t VALUES (1, 'b'))";
-const COPY: &str = "UPDATE app.t SET new = upper(title)";
-const DROP: &str = "ALTER TABLE app.t DROP COLUMN title";
 const WAY: &str = "EXECUTE AS EVERY USER";
 
-/// Statements after which the last one would lose data. `{copy}` and `{drop}` are the constants.
-const REFUSED: &[&str] = &[
-    "{other}; UPDATE app.other o SET title = t.title FROM app.t WHERE t.id = o.id; {drop}",
-    "{other}; UPDATE app.other SET title = (SELECT max(title) FROM app.t); {drop}",
-    "UPDATE t SET new = coalesce(new, title); {drop}",
-    "{copy} WHERE id = 1; {copy} WHERE id = 2; {drop}",
-    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {drop}",
-    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET new = '' WHERE title IS NULL); {drop}",
-    "{copy} WHERE new IS NULL; {drop}",
-    "{copy}; ALTER TABLE app.t ALTER title TYPE JSONB USING to_jsonb(title); {drop}",
-    "{copy}; ALTER TABLE app.t DROP title, ADD title INT",
-    "{copy}; ALTER TABLE app.t RENAME title TO old; ALTER TABLE app.t RENAME new TO title;
-     ALTER TABLE app.t DROP old",
-    "WITH t AS (SELECT * FROM t) INSERT INTO other SELECT * FROM t; DROP TABLE t",
-    "INSERT INTO other WITH t AS (SELECT * FROM t) SELECT * FROM t; DROP TABLE t",
-    "CREATE TABLE tmp AS SELECT * FROM t; INSERT INTO other SELECT * FROM tmp; DROP TABLE tmp, t",
-    "{copy}; {drop}",
-    "UPDATE t SET new = ''; UPDATE t SET new = new || title; {drop}",
-    "UPDATE t SET unused = 'a'; {copy} WHERE unused = 'a'; {drop}",
-    "INSERT INTO other (id) SELECT id FROM t;
-     UPDATE other o SET title = t.title FROM t WHERE t.id = o.id; {drop}",
-    "UPDATE app.t SET new = 'long' WHERE length(title) > 0; {drop}",
-    "UPDATE app.t SET new = (SELECT to_jsonb(x)::text FROM app.t x LIMIT 1); {drop}",
-    "{copy}; ALTER TABLE app.t RENAME title TO old; ALTER TABLE app.t DROP old",
-    "{copy}; EXECUTE AS USER 'ann' ({copy}); {drop}",
-    "EXECUTE AS EVERY USER (UPDATE app.t SET unused = title); {copy}; {drop}",
-    "DO $$ BEGIN {copy}; END $$; {drop}",
-    "DO $$ BEGIN {copy}; {drop}; END $$",
-    "INSERT INTO app.other SELECT * FROM app.t; DROP TABLE app.t",
-    "CREATE TABLE app.saved AS SELECT id, title FROM app.t; {drop}",
-    "WITH m AS (DELETE FROM app.t RETURNING *) INSERT INTO app.other SELECT * FROM m; DROP TABLE app.t",
-    "MERGE INTO app.other o USING app.t ON o.id = t.id
-       WHEN NOT MATCHED THEN INSERT VALUES (t.id, t.title); DROP TABLE app.t",
-    "CREATE VIEW app.v AS SELECT id, title AS name FROM app.t;
-     INSERT INTO app.other SELECT id, name FROM app.v; DROP TABLE app.t CASCADE",
-];
-
-/// Statements that lose nothing by mistake, and that releases have accepted.
-const ACCEPTED: &[&str] = &[
-    "INSERT INTO other SELECT * FROM t; DROP TABLE other; DROP TABLE t",
-    "{copy}; ALTER TABLE t DROP new; {drop}",
-    "UPDATE t SET title = new, unused = 'a' WHERE title = ''; {drop}",
-    "UPDATE other o SET new = o.title WHERE EXISTS (SELECT * FROM t); {drop}",
-    "EXECUTE AS EVERY USER (UPDATE t SET new = 'done'); {copy} WHERE new IS NULL; {drop}",
-    "{drop}",
-    "EXECUTE AS EVERY USER (UPDATE t SET new = 'a'); UPDATE t SET new = coalesce(new, title); {drop}",
-    "EXECUTE AS EVERY USER (UPDATE t SET new = 'a');
-     UPDATE t SET new = coalesce(new, title, unused); {drop}; ALTER TABLE t DROP unused",
-    "EXECUTE AS EVERY USER (UPDATE t SET new = title || now());
-     EXECUTE AS EVERY USER (UPDATE t SET new = upper(new)); INSERT INTO t VALUES (5); {drop}",
-    "EXECUTE AS EVERY USER (INSERT INTO other SELECT * FROM t); TRUNCATE t; DROP TABLE t",
-    "UPDATE app.t SET new = 'a' RETURNING *; {drop}",
-    "UPDATE app.t SET title = title || '!' WHERE title <> ''; {drop}",
-    "UPDATE app.t SET new = 'a' WHERE EXISTS (SELECT * FROM app.other); {drop}",
-    "UPDATE app.t SET new = unused; ALTER TABLE app.t DROP unused",
-    "DELETE FROM app.t WHERE title = 'a'; {drop}",
-    "{copy}; ALTER TABLE app.t DROP new; DROP TABLE app.t",
-    "{copy}; ALTER TABLE app.t ALTER title TYPE INT USING length(title)",
-    "EXECUTE AS USER 'bob' ({copy}); {copy}; EXECUTE AS USER 'ann' ({copy}); {drop}",
-    "{copy}; EXECUTE AS EVERY USER (UPDATE app.t SET new = title); {drop}",
-    "INSERT INTO app.other SELECT * FROM app.t; DROP NAMESPACE app CASCADE",
-    "INSERT INTO app.other (id) SELECT count(*) FROM app.t; DROP TABLE app.t",
-];
-
 fn text(case: &str) -> String {
-    let other = "EXECUTE AS USER 'ann' (INSERT INTO app.other VALUES (1))";
-    let case = case.replace("{other}", other);
-    case.replace("{copy}", COPY).replace("{drop}", DROP)
+    let parts = [
+        ("{all}", "{every} ({copy})"),
+        ("{every}", WAY),
+        ("{copy}", "UPDATE t SET new = upper(title)"),
+        ("{move}", "INSERT INTO other SELECT * FROM t"),
+        ("{merge}", MERGE),
+        ("{drop}", "ALTER TABLE t DROP COLUMN title"),
+    ];
+    let replace = |text: String, (name, part)| text.replace(name, part);
+    parts.into_iter().fold(case.to_owned(), replace)
 }
 
-async fn assert_kept(admin: &User) {
-    let titles = admin.cells("EXECUTE AS EVERY USER (SELECT title FROM app.t)");
-    assert_eq!(titles.await, json!([["ann", "a"], ["bob", "b"]]));
+const MERGE: &str = "MERGE INTO other o USING t ON o.id = t.id \
+                     WHEN NOT MATCHED THEN INSERT VALUES (t.id, t.title)";
+
+async fn prepare(admin: &User) {
+    admin.ok(&format!("BEGIN; {TABLES}; {ROWS}; COMMIT")).await;
+}
+
+async fn session(cluster: &Cluster, node: usize) -> Client {
+    let session = root(cluster, node).await;
+    session
+        .batch_execute("SET search_path = app")
+        .await
+        .unwrap();
+    session
+}
+
+/// Returns the text of an error, or an empty one.
+fn said<T>(result: Result<T, tokio_postgres::Error>) -> String {
+    let message = |error: tokio_postgres::Error| error.as_db_error().unwrap().message().to_owned();
+    result.err().map(message).unwrap_or_default()
 }
 
 #[tokio::test]
-async fn only_the_drop_of_a_partial_copy_is_refused() {
+async fn a_plain_statement_of_an_administrator_fails_instead_of_skipping_owners() {
     let cluster = Cluster::start(1).await;
     let admin = cluster.root().await;
-    for (begin, end) in [("", ""), ("BEGIN;", "; COMMIT")] {
-        for (cases, is_refused) in [(REFUSED, true), (ACCEPTED, false)] {
-            for case in cases {
-                admin.ok(SETUP).await;
-                let reply = admin
-                    .sql(&format!("USE app; {begin} {} {end}", text(case)))
-                    .await;
-                let error = reply.body["error"]["message"].as_str();
-                let names_way = error.map(|of| of.starts_with("cannot drop") && of.contains(WAY));
-                assert_eq!(names_way, is_refused.then_some(true), "{case}: {reply:?}");
-            }
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_plain_write_that_skips_other_owners_gets_a_notice() {
-    let cluster = Cluster::start(1).await;
-    let admin = cluster.root().await;
-    let ann = admin.create("ann", "user").await;
-    admin.ok(SETUP).await;
-    for (user, sql, has_notice) in [
-        (&admin, COPY, true),
-        (&admin, "DELETE FROM app.t RETURNING id", true),
-        (&admin, "TRUNCATE app.t", true),
-        (&admin, "INSERT INTO app.other SELECT * FROM app.t", true),
-        (&admin, "DO $$ BEGIN DELETE FROM app.t; END $$", true),
-        (&admin, "INSERT INTO app.t VALUES (1)", false),
-        (&admin, "INSERT INTO app.other VALUES (1)", false),
-        (&admin, "DELETE FROM app.other", false),
-        (&admin, "EXECUTE AS USER 'ann' (DELETE FROM app.t)", false),
-        (&ann, COPY, false),
+    prepare(&admin).await;
+    let session = session(&cluster, 0).await;
+    let is_refusal = |error: &str| error.contains(WAY) && error.contains("EXECUTE AS USER");
+    for (sql, is_refused) in [
+        ("{copy}", true),
+        ("{copy} WHERE id = 5", true),
+        ("DELETE FROM t RETURNING id", true),
+        ("DELETE FROM v", true),
+        ("TRUNCATE other, t", true),
+        ("{move}", true),
+        ("INSERT INTO other TABLE t", true),
+        ("{merge}", true),
+        ("INSERT INTO other (id) SELECT id FROM v", true),
+        ("UPDATE other SET title = (SELECT max(title) FROM t)", true),
+        ("CREATE TABLE saved AS SELECT * FROM t", true),
+        ("SELECT * INTO saved FROM t", true),
+        ("WITH m AS (DELETE FROM t RETURNING *) TABLE m", true),
+        (
+            "DO $$ DECLARE n INT := 1; BEGIN {copy} WHERE id = n; END $$",
+            true,
+        ),
+        (
+            "EXECUTE AS USER 'cy' (INSERT INTO other VALUES (1)); DELETE FROM other",
+            true,
+        ),
+        ("SET row_security = off; COPY t TO STDOUT", true),
+        (
+            "SET row_security = off; SELECT id FROM v WHERE id = 1",
+            true,
+        ),
+        (
+            "SET row_security = off; TABLE other; {every} (TABLE t); RESET row_security",
+            false,
+        ),
+        ("SELECT * FROM t", false),
+        (
+            "INSERT INTO t VALUES (1, 'r') ON CONFLICT (id) DO UPDATE SET title = 'r'",
+            false,
+        ),
+        ("INSERT INTO t SELECT generate_series(2, 3)", false),
+        ("CREATE TABLE empty AS SELECT * FROM t WITH NO DATA", false),
+        (
+            "INSERT INTO other VALUES (1); UPDATE other SET id = 2; TRUNCATE other",
+            false,
+        ),
+        ("EXECUTE AS USER 'root' (DELETE FROM t)", false),
+        ("EXECUTE AS USER 'ann' ({merge}); {every} ({merge})", false),
     ] {
-        let reply = user.sql(sql).await;
-        let notices = reply.results()[0]["notices"].to_string();
-        assert_eq!(notices.contains(WAY), has_notice, "{sql}: {reply:?}");
+        let error = said(session.batch_execute(&text(sql)).await);
+        assert!(
+            is_refusal(&error) == is_refused && error.is_empty() != is_refused,
+            "{sql}: {error}"
+        );
+        session.batch_execute("RESET row_security").await.unwrap();
+    }
+    for (sql, is_refused) in [
+        ("UPDATE t SET title = $1", true),
+        (
+            "UPDATE t SET title = (SELECT title FROM other WHERE new = $1)",
+            true,
+        ),
+        ("UPDATE t SET title = 'own' WHERE title <> $1", false),
+        ("DELETE FROM t WHERE title <> $1", false),
+        ("{move} WHERE title <> $1", false),
+    ] {
+        let error = said(session.execute(&text(sql), &[&"x"]).await);
+        assert!(
+            is_refusal(&error) == is_refused && error.is_empty() != is_refused,
+            "{sql}: {error}"
+        );
+    }
+    let worker = admin.create("worker", "service").await;
+    worker.ok("DELETE FROM app.t").await;
+    for table in ["t", "other"] {
+        let titles = format!("{WAY} (SELECT title FROM app.{table})");
+        assert_eq!(
+            admin.cells(&titles).await,
+            json!([["ann", "a"], ["bob", "b"]])
+        );
+    }
+    for source in [&["app.t"][..], &["app.v"], &["-c", "TABLE app.t; -- all"]] {
+        let output = cluster.duet(&[&["export"], source].concat()).await;
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && is_refusal(&error), "{output:?}");
     }
 }
 
+/// The statements of a session, and whether the last one is refused. Another client runs `{ann}`.
+#[rustfmt::skip]
+const SESSIONS: &[(&str, bool)] = &[
+    ("{drop}", false),
+    ("{all}; {drop}; ALTER TABLE t DROP helper", false),
+    ("BEGIN; {all}; {drop}; COMMIT", false),
+    ("BEGIN; {all}; COMMIT; {drop}", false),
+    ("{every} ({move}); DROP TABLE t CASCADE", false),
+    ("{every} (UPDATE t SET helper = title); {every} (UPDATE t SET new = helper); {drop}", false),
+    ("{all}; INSERT INTO t VALUES (5); CREATE INDEX ON t (new); ALTER TABLE t ALTER helper TYPE INT USING id; {drop}", false),
+    ("{all}; BEGIN; EXECUTE AS USER 'bob' (DELETE FROM t); COMMIT; {drop}", false),
+    ("{all}; BEGIN; INSERT INTO t VALUES (5); ROLLBACK; {drop}", false),
+    ("EXECUTE AS USER 'bob' ({copy} || 1 / 0); EXECUTE AS USER 'ann' ({copy}); {ann}; {drop}", false),
+    ("DELETE FROM t; {every} (DELETE FROM t WHERE id > 1); {ann}; {drop}", false),
+    ("{copy}; DROP NAMESPACE app CASCADE", false),
+    ("{copy}; {every} (DELETE FROM t); {drop}", false),
+    ("{move}; ALTER TABLE other DROP helper", false),
+    ("{copy}; {drop}", true),
+    ("{copy}; {all}; {drop}", true),
+    ("{copy}; ALTER TABLE t DROP title, ADD title INT", true),
+    ("{move}; ALTER TABLE t RENAME TO old; ALTER TABLE other RENAME TO t; DROP TABLE old CASCADE", true),
+    ("INSERT INTO other SELECT id FROM v; DROP VIEW v; DROP TABLE t", true),
+    ("{every} (CREATE TABLE saved AS SELECT * FROM t); DROP TABLE t CASCADE", true),
+    ("{every} ({copy} || missing()); {drop}", true),
+    ("{every} (UPDATE t SET new = 1 / (ascii(title) - ascii('b'))); {drop}", true),
+    ("BEGIN; {all}; ROLLBACK; {drop}", true),
+    ("BEGIN; SELECT 1 / 0; {all}; COMMIT; {drop}", true),
+    ("BEGIN; SAVEPOINT s; {all}; ROLLBACK TO s; {drop}", true),
+    ("{all}; BEGIN; SAVEPOINT s; {all}; ROLLBACK TO s; COMMIT; {drop}", true),
+    ("DO $$ BEGIN {copy};EXCEPTION WHEN OTHERS THEN NULL;END $$; {drop}", true),
+    ("DO $$ DECLARE x TEXT;BEGIN SELECT title INTO x FROM t;INSERT INTO other VALUES (1, x);END $$; {drop}", true),
+    ("{all}; {ann}; {drop}", true),
+    ("{all}; {ann}; INSERT INTO t VALUES (5); {drop}", true),
+    ("{all}; {ann}; BEGIN; ALTER TABLE t ALTER helper TYPE INT USING id; {drop}", true),
+    ("{every} (UPDATE t SET helper = title); {ann}; {every} (UPDATE t SET new = helper); {drop}", true),
+];
+
 #[tokio::test]
-async fn a_postgresql_session_and_a_file_remember_their_copies() {
+async fn a_session_drops_only_what_it_has_copied_completely() {
     let mut cluster = Cluster::start(3).await;
     let admin = cluster.root().await;
     let follower = (cluster.leader().await + 1) % 3;
-    for (case, is_refused) in [
-        ("{copy}; {drop}", true),
-        ("BEGIN; {copy}; {drop}", true),
-        ("BEGIN; {copy}; COMMIT; {drop}", true),
-        ("{copy}; BEGIN; {every}; ROLLBACK; {drop}", true),
-        (
-            "BEGIN; {copy}; SAVEPOINT s; {every}; ROLLBACK TO s; {drop}",
-            true,
-        ),
-        ("BEGIN; {copy}; ROLLBACK; {drop}", false),
-        ("{copy}; {every}; {drop}", false),
-        ("BEGIN; {every}; COMMIT; {drop}", false),
-    ] {
-        let script = text(&case.replace("{every}", "EXECUTE AS EVERY USER ({copy})"));
-        admin.ok(SETUP).await;
-        let session = root(&cluster, follower).await;
-        for statement in script.split("; ") {
-            let error = session.batch_execute(statement).await.err();
-            let names_way = error.map(|of| of.as_db_error().unwrap().message().contains(WAY));
-            let is_refused = is_refused && statement == DROP;
-            assert_eq!(names_way, is_refused.then_some(true), "{case}: {statement}");
-        }
-        if case.contains("SAVEPOINT") || case == "BEGIN; {copy}; {drop}" {
-            assert_kept(&admin).await;
-            continue;
-        }
-        admin.ok(SETUP).await;
-        let file = cluster.directory().join("migration.sql");
-        std::fs::write(&file, script.replace("; ", ";\n")).unwrap();
-        let output = cluster.duet(&["sql", "-f", file.to_str().unwrap()]).await;
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.success(), !is_refused, "{case}: {error}");
-        if is_refused {
-            assert!(error.contains(WAY), "{case}: {error}");
-            assert_kept(&admin).await;
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_session_cannot_drop_what_its_copy_for_all_has_missed() {
-    let cluster = Cluster::start(1).await;
-    let admin = cluster.root().await;
-    let (moves, drop_table) = (
-        "INSERT INTO app.other SELECT * FROM app.t",
-        "DROP TABLE app.t",
-    );
-    let stamped = "UPDATE app.t SET new = title, unused = now()";
-    let fails = "UPDATE app.t SET new = 1 / (ascii(title) - ascii('b'))";
-    let changes = "EXECUTE AS USER 'ann' (UPDATE app.t SET title = 'c')";
-    let spares = "EXECUTE AS USER 'ann' (UPDATE app.t SET unused = 'c')";
-    let retypes = &format!("BEGIN; ALTER TABLE app.t ALTER id TYPE BIGINT; {DROP}; COMMIT");
-    let corrects = |part: &str| format!("{WAY} ({COPY} {part}); {DROP}");
-    for (copy, by_another_client, drop, is_refused) in [
-        (COPY, changes, DROP, true),
-        (
-            COPY,
-            "EXECUTE AS USER 'cy' (INSERT INTO app.t VALUES (1, 'c'))",
-            DROP,
-            true,
-        ),
-        (COPY, spares, DROP, false),
-        (stamped, spares, DROP, false),
-        ("UPDATE app.t SET new = title || now()", spares, DROP, true),
-        (moves, spares, drop_table, true),
-        (moves, "SELECT 1", drop_table, false),
-        (fails, "SELECT 1", DROP, true),
-        (COPY, changes, retypes, true),
-        (fails, "SELECT 1", &corrects(""), false),
-        (fails, "SELECT 1", &corrects("WHERE id > 5"), true),
-        (fails, "SELECT 1", &corrects("WHERE new <> ''"), true),
-        (COPY, changes, &corrects("|| new"), true),
-        (COPY, changes, &corrects("WHERE new IS NULL"), true),
-        (COPY, spares, &corrects("WHERE new IS NULL"), false),
-        (
-            fails,
-            "EXECUTE AS USER 'bob' (DELETE FROM app.t)",
-            DROP,
-            false,
-        ),
-    ] {
-        admin.ok(SETUP).await;
-        let session = root(&cluster, 0).await;
-        let copied = session.batch_execute(&format!("{WAY} ({copy})")).await;
-        assert_eq!(copied.is_err(), copy == fails, "{copy}");
-        admin.ok(by_another_client).await;
-        let error = session.batch_execute(drop).await.err();
-        let names_way = error.map(|of| of.as_db_error().unwrap().message().contains(WAY));
-        assert_eq!(
-            names_way,
-            is_refused.then_some(true),
-            "{copy}; {by_another_client}"
-        );
-        if is_refused {
-            let alone = if drop == drop_table { drop } else { DROP };
-            session.batch_execute("ROLLBACK").await.unwrap();
-            root(&cluster, 0).await.batch_execute(alone).await.unwrap();
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_session_that_goes_on_after_errors_keeps_the_values() {
-    let cluster = Cluster::start(1).await;
-    let admin = cluster.root().await;
-    for (case, is_refused) in [
-        ("BEGIN; {every} ({copy} || 1 / 0); COMMIT; {drop}", true),
-        (
-            "BEGIN; {every} ({copy}); SELECT 1 / 0; COMMIT; {drop}",
-            true,
-        ),
-        ("{every} ({copy} || missing()); {drop}", true),
-        (
-            "{every} ({copy} || missing()); {every} ({copy}); {drop}",
-            false,
-        ),
-        (
-            "{every} ({copy}, missing = title); {every} ({copy}); {drop}",
-            false,
-        ),
-        ("EXECUTE AS USER 'bob' ({copy} || 1 / 0); {drop}", true),
-        (
-            "{every} (INSERT INTO app.other SELECT * FROM app.t); \
-             CREATE USER TABLE app.last (id INT PRIMARY KEY, title TEXT); {ann}; \
-             {every} (INSERT INTO app.last SELECT id, title FROM app.other); \
-             DROP TABLE app.other; DROP TABLE app.t",
-            true,
-        ),
-        (
-            "ALTER TABLE app.t ADD n INT; {every} (UPDATE app.t SET n = ascii(title)); \
-             ALTER TABLE app.t ALTER n TYPE BIGINT; {ann}; {drop}",
-            false,
-        ),
-    ] {
-        admin.ok(SETUP).await;
-        let (session, mut last) = (root(&cluster, 0).await, None);
-        for statement in text(&case.replace("{every}", WAY)).split("; ") {
+    for (case, is_refused) in SESSIONS {
+        prepare(&admin).await;
+        let (session, mut error) = (session(&cluster, follower).await, String::new());
+        for (at, statement) in text(case).split("; ").enumerate() {
             if statement == "{ann}" {
-                admin
-                    .ok("EXECUTE AS USER 'ann' (INSERT INTO app.t VALUES (2))")
-                    .await;
-                continue;
+                let change = "EXECUTE AS USER 'ann' (UPDATE app.t SET title = 'c')";
+                admin.ok(change).await;
+            } else if at % 2 == 0 {
+                error = said(session.execute(statement, &[]).await);
+            } else {
+                error = said(session.batch_execute(statement).await);
             }
-            let error = session.batch_execute(statement).await.err();
-            last = error.map(|of| {
-                of.as_db_error()
-                    .unwrap()
-                    .message()
-                    .starts_with("cannot drop")
-            });
         }
-        assert_eq!(last, is_refused.then_some(true), "{case}");
+        let is_right = error.starts_with("cannot drop") == *is_refused;
+        assert!(
+            is_right && error.is_empty() != *is_refused,
+            "{case}: {error}"
+        );
+        session.batch_execute("ROLLBACK").await.unwrap();
     }
+    // A DROP in a later session drops data.
+    let later = session(&cluster, follower).await;
+    later.batch_execute(&text("{drop}")).await.unwrap();
+}
+
+#[tokio::test]
+async fn requests_transactions_and_runs_of_duet_sql_remember_their_copies() {
+    let cluster = Cluster::start(1).await;
+    let admin = cluster.root().await;
+    let late = "EXECUTE AS USER 'cy' (INSERT INTO other VALUES (1)); ALTER TABLE other DROP title";
+    let scripts = [
+        ("{all}; {drop}".to_owned(), false),
+        ("BEGIN; {all}; ROLLBACK; {drop}".to_owned(), true),
+        (format!("UPDATE other SET new = title; {late}"), true),
+    ];
+    for (script, is_refused) in scripts {
+        let script = text(&format!("USE app; {script};"));
+        prepare(&admin).await;
+        let error = admin.sql(&script).await.body["error"]["message"].to_string();
+        assert_eq!(
+            error.contains("cannot drop"),
+            is_refused,
+            "{script}: {error}"
+        );
+        prepare(&admin).await;
+        let mut command = cluster.duet_command(&["sql"]);
+        let piped = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut run = piped.spawn().unwrap();
+        let mut input = run.stdin.take().unwrap();
+        input.write_all(script.as_bytes()).await.unwrap();
+        drop(input);
+        let output = run.wait_with_output().await.unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), !is_refused, "{script}: {error}");
+        assert_eq!(
+            error.contains("cannot drop"),
+            is_refused,
+            "{script}: {error}"
+        );
+    }
+    let open = Open::begin(&admin).await;
+    assert_eq!(
+        open.sql(&text("USE app; SAVEPOINT s; {copy}")).await.status,
+        400
+    );
+    let error = open.sql(&text("ROLLBACK TO s; {drop}")).await.body["error"].to_string();
+    assert!(error.contains("cannot drop"), "{error}");
 }
 
 #[tokio::test]

@@ -362,6 +362,7 @@ async fn the_rows_and_files_of_all_owners_come_back() {
         assert_eq!(upload(user, url, form, &[]).await.status, 200);
     }
     let without = own.cluster.duet(&["export", &from]).await;
+    assert!(!without.status.success(), "{without:?}");
     assert!(said(&without).contains("--all-owners"), "{without:?}");
 
     for format in ["csv", "ndjson"] {

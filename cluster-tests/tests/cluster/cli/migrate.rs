@@ -362,7 +362,7 @@ async fn a_column_is_dropped_only_after_a_copy_for_every_user() {
         let copy = format!("UPDATE {table} SET new = old");
         project.write(&name, file(&copy));
         project
-            .fails(&[], &[&format!("{name}:3: "), "EVERY USER"])
+            .fails(&[], &[&format!("{name}:2: "), "EVERY USER"])
             .await;
         project.write(&name, file(&format!("EXECUTE AS EVERY USER ({copy})")));
         if !option.is_empty() {
@@ -385,27 +385,49 @@ async fn a_column_is_dropped_only_after_a_copy_for_every_user() {
 }
 
 #[tokio::test]
-async fn a_plain_copy_in_an_earlier_run_keeps_its_column() {
+async fn a_partial_copy_of_an_earlier_release_stops_drops_until_it_is_repaired() {
     let project = Project::new(1).await;
-    let table = "CREATE USER TABLE public.notes (id INT PRIMARY KEY, old TEXT, new TEXT)";
-    project.root.ok(table).await;
-    let ann = project.root.create("ann", "user").await;
-    ann.ok("INSERT INTO public.notes VALUES (1, 'kept')").await;
-    project.write("2.sql", "UPDATE notes SET new = old");
+    // 27dd1a1a has recorded this for `UPDATE notes SET new = old`.
+    let setup = r#"CREATE USER TABLE public.notes (old TEXT, new TEXT);
+        EXECUTE AS USER 'ann' (INSERT INTO public.notes VALUES ('kept'));
+        UPDATE duet.migrations SET copies = '[{"table":9,"columns":[[1,"old"]],"into":9,
+          "assigned":[2,"new"],"is_condition":false,"fills_nulls":false,"owners":{"caller":"root"}}]'"#;
+    project.root.ok(setup).await;
+    let repair = "EXECUTE AS EVERY USER (UPDATE notes SET new = old)";
+    project.write("2.sql", repair);
+    project.write("3.sql", "ALTER TABLE notes DROP old");
+    let clear = "UPDATE duet.migrations SET copies = '[]'";
+    let parts = ["3.sql:1: ", "columns: old", "EVERY USER", clear];
+    project.fails(&[], &parts).await;
+    project.root.ok(clear).await;
     project.succeeds(&[]).await;
-    project.write("4.sql", "ALTER TABLE notes DROP COLUMN old");
-    project
-        .fails(&[], &["4.sql", "EVERY USER", "earlier files"])
-        .await;
-    project.write(
-        "3.sql",
-        "EXECUTE AS EVERY USER (UPDATE notes SET new = old)",
-    );
+    let all = "EXECUTE AS EVERY USER (SELECT * FROM public.notes)";
+    assert_eq!(project.root.cells(all).await, json!([["ann", "kept"]]));
+}
+
+#[tokio::test]
+async fn versions_run_in_their_order_also_after_an_earlier_release_has_not() {
+    let project = Project::new(1).await;
+    for name in [
+        "V1__seed",
+        "V1.1__fix",
+        "V2__nick",
+        "V2__nick_down",
+        "R__views",
+    ] {
+        project.write(&format!("{name}.sql"), insert(name));
+    }
     project.succeeds(&[]).await;
-    assert_eq!(
-        ann.cells("SELECT * FROM public.notes").await,
-        json!([[1, "kept"]])
-    );
+    // 27dd1a1a has applied the longer version first.
+    let earlier = "DELETE FROM duet.migrations WHERE name = 'V2__nick.sql';
+        UPDATE duet.migrations SET position = 9 WHERE name = 'V1__seed.sql'";
+    project.root.ok(earlier).await;
+    project.write("V1.0.5__late.sql", insert("late"));
+    project.fails(&[], &["sorts before V1.1__fix.sql"]).await;
+    project.remove("V1.0.5__late.sql");
+    project.succeeds(&[]).await;
+    let runs = ["V1__seed", "V1.1__fix", "V2__nick", "R__views", "V2__nick"];
+    assert_eq!(project.runs().await, runs);
 }
 
 #[tokio::test]
@@ -436,25 +458,6 @@ async fn undo_parts_that_a_release_has_applied_stay_valid() {
         project.runs().await,
         ["up", "down", "up", "down", "down", "up"]
     );
-}
-
-#[tokio::test]
-async fn a_resumed_file_keeps_what_was_written_after_its_copy() {
-    let project = Project::new(1).await;
-    let setup = "CREATE USER TABLE public.p (old TEXT, new TEXT);
-        EXECUTE AS USER 'ann' (INSERT INTO public.p VALUES ('a'))";
-    project.root.ok(setup).await;
-    let file = "-- duet:no-transaction
-        EXECUTE AS EVERY USER (UPDATE p SET new = old); INSERT INTO gate VALUES (1);
-        ALTER TABLE p DROP COLUMN old;";
-    project.write("2.sql", file);
-    project.fails(&[], &["statement 2 has failed"]).await;
-    let later = "EXECUTE AS USER 'ann' (UPDATE public.p SET old = 'b'); DELETE FROM public.gate";
-    project.root.ok(later).await;
-    project.fails(&["--resume-at", "3"], &["cannot drop"]).await;
-    project.succeeds(&["--resume-at", "1"]).await;
-    let all = "EXECUTE AS EVERY USER (SELECT * FROM public.p)";
-    assert_eq!(project.root.cells(all).await, json!([["ann", "b"]]));
 }
 
 #[tokio::test]

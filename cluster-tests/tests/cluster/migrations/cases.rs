@@ -22,13 +22,19 @@ pub fn rights(kind: &str, table: &str) -> [String; 3] {
 }
 
 /// A part of a migration.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub enum Step {
     Sql(&'static str),
     /// Assigns to columns in all rows.
     Update(&'static [(&'static str, &'static str)]),
     /// The same, and then drops `title`. The expressions have `{title}` for it.
     Replace(&'static [(&'static str, &'static str)]),
+    /// Copies `title` to `task` through the column `helper`, and drops both.
+    Relay,
+    /// Adds a trigger that copies `title` to `task`, and fills the existing rows.
+    Backfill,
+    /// Drops that trigger and `title`, in a later file or session.
+    Finish,
     /// Moves all rows to the new table `moved`, and drops `t`.
     Move,
 }
@@ -79,6 +85,7 @@ const MOVED: Shape = Shape {
     table: "moved",
     ..OLD
 };
+const COPY: &[(&str, &str)] = &[("task", "{title}")];
 const ADD_TASK: Step = Step::Sql("ALTER TABLE t ADD task TEXT");
 
 /// Each migration has a name, its steps, and the shape after it.
@@ -100,6 +107,8 @@ pub const CASES: &[(&str, &[Step], Shape)] = &[
         Step::Sql("ALTER TABLE t ADD head TEXT, ADD tail TEXT"),
         Step::Replace(&[("head", "left({title}, 2)"), ("tail", "substr({title}, 3)")]),
     ], HALVES),
+    ("helper", &[Step::Sql("ALTER TABLE t ADD helper TEXT, ADD task TEXT"), Step::Relay], TASK),
+    ("trigger", &[ADD_TASK, Step::Backfill, Step::Finish], TASK),
     ("index", &[Step::Sql("CREATE INDEX ON t (title)")], OLD),
     ("index texts", &[Step::Sql("CREATE INDEX ON t USING gin (to_tsvector('simple', title))")], OLD),
     ("unique", &[Step::Sql("ALTER TABLE t ADD UNIQUE (who, id)")], OLD),
@@ -134,22 +143,35 @@ impl Step {
         let drop = "ALTER TABLE t DROP title".to_owned();
         // Without a transaction, nothing guards the DROP of a SHARED table.
         let is_unguarded = kind == "SHARED" && !in_transaction;
+        let trigger = |set| {
+            let body = format!("BEGIN {}; RETURN NEW; END", assignments(set, "NEW.", "; "));
+            vec![
+                format!("CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ {body} $$"),
+                "CREATE TRIGGER f BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()"
+                    .to_owned(),
+            ]
+        };
+        let finish = || match in_transaction {
+            true => vec!["DROP TRIGGER f ON t".to_owned(), drop.clone()],
+            false => (["BEGIN", "DROP TRIGGER f ON t", &drop, "COMMIT"].map(str::to_owned)).into(),
+        };
+        let statements = |step: Step| step.statements(kind, in_transaction);
         match self {
             Step::Sql(sql) => vec![sql.to_owned()],
             Step::Update(set) if is_unguarded => by_ranges(set).into(),
             Step::Update(set) => vec![for_all(update(set))],
             Step::Replace(set) if is_unguarded => {
-                let body = format!("BEGIN {}; RETURN NEW; END", assignments(set, "NEW.", "; "));
-                let mut all = vec![
-                    format!("CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ {body} $$"),
-                    "CREATE TRIGGER f BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()"
-                        .to_owned(),
-                ];
-                all.extend(by_ranges(set));
-                all.extend(["BEGIN", "DROP TRIGGER f ON t", &drop, "COMMIT"].map(str::to_owned));
-                all
+                [trigger(set), by_ranges(set).into(), finish()].concat()
             }
             Step::Replace(set) => vec![for_all(update(set)), drop],
+            Step::Relay if is_unguarded => statements(Step::Replace(COPY)),
+            Step::Relay => vec![
+                for_all(update(&[("helper", "{title}")])),
+                for_all(update(&[("task", "helper")])),
+                "ALTER TABLE t DROP helper, DROP title".to_owned(),
+            ],
+            Step::Backfill => [trigger(COPY), statements(Step::Update(COPY))].concat(),
+            Step::Finish => finish(),
             Step::Move => {
                 let mut all = vec![format!("CREATE {kind} TABLE moved (LIKE t INCLUDING ALL)")];
                 all.extend(rights(kind, "moved"));

@@ -14,7 +14,7 @@ use tokio_postgres::Client;
 
 use super::cases::{CASES, OLD, SCHEMA, Shape, Step, rights};
 use super::traffic::{FIRST_VALUE, Writer};
-use super::{MIGRATION_MAX, migrate};
+use super::{MIGRATION_MAX, migrate, migration, said};
 use crate::messages::steps::{self, lease, records};
 use crate::postgres::clients;
 
@@ -26,11 +26,13 @@ const BOBS_IDS: std::ops::Range<u64> = 100_000..100_020;
 const KINDS: [&str; 2] = ["SHARED", "USER"];
 const WAYS: [Way; 4] = [Way::File, Way::Steps, Way::Session, Way::Transaction];
 /// Number of random runs in the gate.
-const SAMPLE: usize = 6;
+const SAMPLE: usize = 4;
 /// The gate always runs these, each of which has lost data, hidden rows or never ended.
-const ALWAYS: [Run; 6] = [
+const ALWAYS: [Run; 8] = [
     ("fill", "USER", Way::Steps, 1_010),
     ("replace", "USER", Way::Steps, 40),
+    ("helper", "USER", Way::Steps, 40),
+    ("trigger", "SHARED", Way::File, 1_010),
     ("move", "USER", Way::Session, 40),
     ("index", "SHARED", Way::File, 1_010),
     ("retype key", "SHARED", Way::Transaction, 40),
@@ -160,7 +162,12 @@ impl Guard {
         ];
         let is_done = AtomicBool::new(false);
         let migration = async {
-            let applied = self.apply(steps, kind, way).await;
+            let mut applied = Ok(());
+            for part in steps.chunk_by(|_, next| *next != Step::Finish) {
+                if applied.is_ok() {
+                    applied = self.apply(part, kind, way).await;
+                }
+            }
             is_done.store(true, Ordering::Relaxed);
             applied
         };
@@ -214,6 +221,32 @@ async fn a_sample_ends_and_keeps_every_value() {
         let rows = sizes.choose(&mut random).unwrap();
         guard.run((name, kind.unwrap(), *way.unwrap(), *rows)).await;
     }
+}
+
+#[tokio::test]
+async fn a_file_that_resumes_after_100_other_tasks_keeps_every_value() {
+    let guard = Guard::start().await;
+    let Guard { cluster, root, .. } = &guard;
+    guard.prepare("USER", SIZES[0]).await;
+    let writer = Writer::start(&guard.users[0], 0..SIZES[0], vec![OLD.code("app")]).await;
+    let file = "-- duet:no-transaction
+        ALTER TABLE app.t ADD task TEXT; EXECUTE AS EVERY USER (UPDATE app.t SET task = title);
+        SELECT FROM app.later; ALTER TABLE app.t DROP title";
+    let (mut command, path) = migration(cluster, file);
+    said(&command.output().await.unwrap()).unwrap_err();
+    let written = writer.stop().await;
+    let tasks = "EXECUTE AS EVERY USER (DELETE FROM app.later);".repeat(10);
+    root.ok("CREATE USER TABLE app.later (id INT)").await;
+    futures::future::join_all((0..11).map(|_| root.ok(&tasks))).await;
+    let directory = path.parent().unwrap().to_str().unwrap();
+    for (step, resumes) in [("3", false), ("4", false), ("2", true)] {
+        let arguments = ["migrate", "--dir", directory, "--resume-at", step];
+        let error = said(&cluster.duet(&arguments).await).err();
+        let is_clear = error.as_ref().map(|of| of.contains("--resume-at 2"));
+        assert_eq!(is_clear, (!resumes).then_some(true), "{error:?}");
+    }
+    let values = guard.users[0].cells("SELECT id, task FROM app.t").await;
+    assert_eq!(written.differences(&values), [0; 0]);
 }
 
 /// Defines a test of all migrations for each way.

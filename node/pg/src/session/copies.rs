@@ -1,49 +1,49 @@
-//! Tells the SQL service what the session has copied, so that it can refuse a DROP that would lose
-//! values.
+//! Remembers the tables that the session has tried to update or copy, so that the SQL service can
+//! refuse a DROP that would lose values.
 
+use pgwire::error::{PgWireError, PgWireResult};
 use service::sql::BoundStatement;
 use sql::Statement;
-use types::copies::{COPY_STATEMENT_MAX_BYTES, Copied, CopyStatement};
+use sql::statement::SessionStatement;
+use types::copies::remember;
 
-use crate::limits::PG_ATTEMPTS_MAX;
 use crate::session_state::SessionState;
 use crate::statement::Sent;
 
-/// Adds the copies that a statement needs. `may_commit` is true if it commits on its own.
-pub fn send(state: &mut SessionState, sent: &Sent<'_>, may_commit: bool, to: &mut BoundStatement) {
+/// Adds the records that a statement needs.
+pub fn send(state: &SessionState, sent: &Sent<'_>, to: &mut BoundStatement) {
     let migrates = |of: &Statement| of.may_define() || matches!(of, Statement::EveryUser(_));
-    if sent.parsed.iter().any(migrates) {
-        to.copies = [&state.attempts[..], &state.copies].concat();
-        let new = || ulid::Ulid::generate().to_string();
-        to.script = Some(state.script.get_or_insert_with(new).clone());
-    } else if may_commit {
+    to.is_migration = sent.parsed.iter().any(migrates);
+    if to.is_migration {
+        to.copies.clone_from(&state.copies);
+    } else if !sent.is_query() {
         // The session's own writes must not count as those of another client.
-        let covering = state.copies.iter().filter(|of| of.covers > Some(0));
-        to.copies.extend(covering.cloned());
+        let complete = state.copies.iter().filter(|of| of.covered().is_some());
+        to.copies.extend(complete.cloned());
     }
 }
 
-/// Remembers an EXECUTE AS whose copies the session has not received: it has failed, or its
-/// transaction can still be rolled back.
-pub fn note(state: &mut SessionState, sent: &Sent<'_>, has_params: bool, has_succeeded: bool) {
-    let is_open = match sent.parsed.first() {
-        Some(Statement::EveryUser(_)) => !has_succeeded || state.transaction.is_some(),
-        // Those with parameters come from workers.
-        Some(Statement::ExecuteAs(_)) if !has_params => !has_succeeded,
-        _ => return,
+/// Remembers a statement that has failed.
+pub fn note_failed(state: &mut SessionState, sent: &Sent<'_>) {
+    let attempts = match sent.of_session() {
+        // PREPARE keeps its statement as a text.
+        Some(SessionStatement::Prepare(_)) => sql::attempted_by_words(sent.text, &path(state)),
+        _ => sql::attempted(&sent.parsed, &path(state)),
     };
-    let is_other = |of: &Copied| of.attempted().is_none_or(|of| of.text != sent.text);
-    state.attempts.retain(is_other);
-    if is_open && sent.text.len() <= COPY_STATEMENT_MAX_BYTES {
-        if state.attempts.len() == PG_ATTEMPTS_MAX {
-            state.attempts.remove(0);
-        }
-        let zone = &state.chosen.time_zone;
-        state.attempts.push(Copied::attempt(CopyStatement {
-            text: sent.text.to_owned(),
-            namespace: Some(state.chosen.namespace().to_owned()),
-            time_zone: (!zone.is_utc()).then(|| zone.name().to_owned()),
-            ..CopyStatement::default()
-        }));
+    remember(&mut state.copies, &attempts);
+}
+
+/// Remembers a text that could not be parsed, and fails. A failed transaction is reported instead
+/// of the parser's error.
+pub fn refuse_text<T>(state: &mut SessionState, text: &str, error: PgWireError) -> PgWireResult<T> {
+    let attempts = sql::attempted_by_words(text, &path(state));
+    remember(&mut state.copies, &attempts);
+    state.check(None).and(Err(error))
+}
+
+fn path(state: &SessionState) -> Vec<String> {
+    match state.chosen.schemas.is_empty() {
+        true => vec![state.chosen.namespace().to_owned()],
+        false => state.chosen.schemas.clone(),
     }
 }

@@ -382,7 +382,7 @@ pub(crate) fn result(job: &Job) -> Result<Option<ResultSet>> {
     };
     let mut result = render::result(&answer, tag, &job.started_by, RESULT_MAX_BYTES)?;
     if let JobWork::EveryUser(work) = &job.work {
-        result.copies.clone_from(&work.copies);
+        result.copied.clone_from(&work.copied);
     }
     Ok(Some(result))
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use sql::Statement;
 use sql::statement::{Class, Control};
-use types::copies::remember;
+use types::copies::{cover_until, remember};
 use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
 use wire::sql::{SqlResponse, Status};
@@ -112,13 +112,13 @@ impl<'a> StatementBatch<'a> {
 
     fn add(&mut self, results: impl IntoIterator<Item = StatementResult>) {
         for mut result in results {
-            sql::cover_until(&mut result.set.copies, result.index);
+            cover_until(&mut result.set.copied, result.index);
             self.cx.index = self.cx.index.max(result.index);
             if self.cx.statements.len() > 1 || self.next.is_some() {
                 self.cx.room = self.cx.room.saturating_sub(json_bytes(&result.set));
             }
             self.cx.running.counts().add_rows(result.set.row_count);
-            remember(&mut self.cx.state.copies, &result.set.copies);
+            remember(&mut self.cx.state.copies, &result.set.copied);
             self.results.push(result);
         }
     }

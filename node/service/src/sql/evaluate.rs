@@ -194,7 +194,7 @@ impl Evaluation<'_> {
             self.room,
         )?;
         render::make_exact(&mut result, &exact);
-        result.copies = std::mem::take(&mut plan.copies);
+        result.copied = std::mem::take(&mut plan.copies);
         // Keep the arguments of functions for advisory locks, which are called later.
         if !matches!(statement, Statement::AdvisoryLocks(_)) {
             plan.answer = Answer::done("");

@@ -64,7 +64,7 @@ impl Handler for Sql {
             applicant: Some(applicant),
             uploads: service.uploads(context.call)?.map(Arc::new),
             copies: request.copies.clone(),
-            script: request.script.clone(),
+            row_security: request.row_security,
             ..RequestState::default()
         };
         state.sequences.remember(&context.call.session.numbers);

@@ -46,10 +46,10 @@ pub struct RequestState {
     pub uploads: Option<Arc<Uploads>>,
     /// The statements that the allow list must admit. `None` if the client has sent no SQL.
     pub applicant: Option<Arc<Applicant>>,
-    /// What the client's statements have copied, as far as they are committed.
+    /// See [`Session::copies`]. A copy is complete here only after its commit.
     pub copies: Vec<Copied>,
-    /// See [`Session::script`].
-    pub script: Option<String>,
+    /// The value that the request has for the setting `row_security`.
+    pub row_security: Option<bool>,
     /// True if the request contains a statement of `timeouts.rs`.
     pub sets_timeouts: bool,
     /// Set if the request is a step of a background job.
@@ -141,6 +141,10 @@ impl Planning {
                 (namespace, schemas) = (namespace.filter(|_| is_listed), &[]);
             }
         }
+        let mut settings = Arc::clone(&call.session.settings);
+        if request.row_security == Some(false) {
+            Arc::make_mut(&mut settings).insert(sql::settings::ROW_SECURITY.into(), "off".into());
+        }
         Ok(StatementSession {
             user,
             temporary: self.temporary.of_call(view, call)?,
@@ -156,7 +160,6 @@ impl Planning {
                 false => Rounds::Possible,
             },
             copies: request.copies.clone(),
-            script: request.script.clone(),
             step: request.step,
             counts: request.counts.clone(),
             uploads: request.uploads.clone(),
@@ -167,7 +170,7 @@ impl Planning {
             has_exact_types: call.session.has_exact_types(),
             backend_pid: call.session.backend_pid,
             search_path: without_duplicates(schemas),
-            settings: Arc::clone(&call.session.settings),
+            settings,
         })
     }
 }
@@ -193,7 +196,6 @@ pub struct StatementSession {
     /// See [`RequestState::counts`].
     pub counts: Option<Arc<RequestCounts>>,
     step: Option<OwnersStep>,
-    script: Option<String>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     /// See [`crate::requests::session::ClientSession::has_exact_types`].
@@ -424,7 +426,7 @@ impl StatementSession {
             rounds: None,
             step: self.step,
             copies: &self.copies,
-            script: self.script.as_deref(),
+            is_in_block: false,
             types: None,
             temporary: self.temporary.as_ref(),
         };

@@ -22,7 +22,7 @@ use sql::statement::Isolation;
 use sql::{Rounds, RowLock, Spill, Statement};
 use storage::Snapshot;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation};
-use types::copies::remember;
+use types::copies::{Copied, remember};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, CommandResult};
 use types::{Error, ErrorCode, Feature, Result};
@@ -326,9 +326,13 @@ impl<'c, 'a> Committer<'c, 'a> {
             .commit_alone(expectations, numbers, term)
             .await
             .map_err(at_first)?;
-        let result = |set| {
-            let copies = Vec::new();
-            StatementResult::new(ResultSet { copies, ..set }, view.index)
+        let result = |set: ResultSet| {
+            let copied = set
+                .copied
+                .into_iter()
+                .filter_map(Copied::uncommitted)
+                .collect();
+            StatementResult::new(ResultSet { copied, ..set }, view.index)
         };
         Ok(planned.results.into_iter().map(result).collect())
     }
@@ -451,7 +455,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             }
             let Evaluated { plan, result } = evaluated;
             room = room.saturating_sub(json_bytes(&result));
-            remember(&mut session.copies, &result.copies);
+            remember(&mut session.copies, &result.copied);
             planned.results.push(result);
             if let Some(locking) = session.locking.take() {
                 planned.locked.extend(locking.take());

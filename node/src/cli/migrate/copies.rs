@@ -1,82 +1,48 @@
-//! Carries what the files have copied for only one owner on to later files and runs, so that the
-//! server can refuse a DROP that would lose the rows of the others.
-
-use std::time::Duration;
+//! Refuses a DROP in a cluster in which an earlier release has let a file copy only the rows of its
+//! caller. That release has listed such copies in `duet.migrations`.
 
 use client::Client;
-use client::api::SqlResponse;
-use types::copies::{Copied, Owners};
+use serde_json::Value;
 
-use super::history::literal;
+use super::files::Migration;
 use super::retry::{self, Retries};
 use crate::cli::error::CliError;
-use crate::cli::terminal;
 
+/// Each row has the copies of the earlier rows too. New rows have NULL.
 const READ: &str = "\
-    SELECT copies FROM duet.migrations WHERE state = 'applied' ORDER BY position DESC";
-/// Number of pauses for which a run waits until another one has stored the copies of its file.
-const PAUSES_MAX: usize = 20;
-const PAUSE: Duration = Duration::from_millis(100);
+    SELECT copies FROM duet.migrations WHERE copies IS NOT NULL ORDER BY position DESC LIMIT 1";
 
-/// The advice after a refused DROP.
-pub const ADVICE: &str = "Copies in earlier files count too. Repeat such a copy above the DROP, as \
-                          EXECUTE AS EVERY USER (…). To discard the data instead, run: UPDATE \
-                          duet.migrations SET copies = '[]'";
-
-/// Returns the copies of the applied files. Each row has those of the earlier rows too.
-pub async fn read(client: &Client) -> Result<Vec<Copied>, CliError> {
-    let mut pauses = 0;
-    loop {
-        let answer = retry::send(client, READ, Retries::Short).await?;
-        let rows = answer
-            .results
-            .iter()
-            .flat_map(|of| of.rows.iter().flatten());
-        let texts: Vec<Option<&str>> = rows.map(|row| row.first()?.as_str()).collect();
-        if texts.first() != Some(&None) || pauses == PAUSES_MAX {
-            if texts.first() == Some(&None) {
-                terminal::progress(format_args!(
-                    "the last migration has not recorded its copies, so a DROP is not checked \
-                     against them"
-                ));
-            }
-            let text = texts.into_iter().flatten().next().unwrap_or("[]");
-            let invalid = |error| format!("duet.migrations has invalid copies: {error}");
-            return serde_json::from_str(text).map_err(|error| CliError::Answer(invalid(error)));
-        }
-        pauses += 1;
-        tokio::time::sleep(PAUSE).await;
-    }
-}
-
-/// Stores the copies in the row of a run. `earlier` are those from before its file.
-pub async fn store(
-    client: &Client,
-    run: &str,
-    answer: &SqlResponse,
-    (earlier, mut copies): (&[Copied], Vec<Copied>),
-) -> Result<(), CliError> {
-    let is_plain = |copy: &Copied| matches!(copy.owners, Owners::Caller(_));
-    // A copy without a notice has skipped nobody's rows.
-    if answer
+/// Fails if a file may drop something while the cluster lists a partial copy.
+pub async fn check(client: &Client, file: &Migration) -> Result<(), CliError> {
+    let Some(drop) = file.statements.iter().find(|of| of.may_drop()) else {
+        return Ok(());
+    };
+    let answer = retry::send(client, READ, Retries::Short).await?;
+    let mut rows = answer
         .results
         .iter()
-        .all(|result| result.notices.is_empty())
-    {
-        copies.retain(|copy| !is_plain(copy) || earlier.contains(copy));
+        .flat_map(|of| of.rows.iter().flatten());
+    let text = rows.next().and_then(|row| row.first()?.as_str());
+    let invalid = |error| CliError::Answer(format!("duet.migrations has invalid copies: {error}"));
+    let copies: Vec<Value> = serde_json::from_str(text.unwrap_or("[]")).map_err(invalid)?;
+    let partial = Vec::from_iter(
+        copies
+            .iter()
+            .filter(|of| of["owners"]["caller"].is_string()),
+    );
+    if partial.is_empty() {
+        return Ok(());
     }
-    if !copies
-        .iter()
-        .any(|of| is_plain(of) && !of.columns.is_empty())
-    {
-        copies.clear();
-    }
-    // Before a later file, new code may have begun to write the new column.
-    for copy in copies.iter_mut().filter(|copy| !is_plain(copy)) {
-        (copy.statement, copy.covers) = (None, None);
-    }
-    let text = literal(&serde_json::json!(copies).to_string());
-    let sql = format!("UPDATE duet.migrations SET copies = {text} WHERE run = '{run}'");
-    retry::send(client, &sql, Retries::Short).await?;
-    Ok(())
+    let columns = partial.iter().filter_map(|of| of["columns"].as_array());
+    let mut columns = Vec::from_iter(columns.flatten().filter_map(|column| column[1].as_str()));
+    columns.sort_unstable();
+    columns.dedup();
+    Err(CliError::Migration(format!(
+        "{}: cannot run this DROP, because duet.migrations.copies lists a partial copy: an earlier \
+         file has copied only its caller's rows of a USER or STREAM table (columns: {}).\nRepeat \
+         each such statement as EXECUTE AS EVERY USER (…), with `duet sql` or in a file before \
+         this one. Then run: UPDATE duet.migrations SET copies = '[]'",
+        file.place(drop.line),
+        columns.join(", ")
+    )))
 }

@@ -72,21 +72,41 @@ pub fn read_all<'a>(
     Ok((migrations, ignored))
 }
 
-/// Returns a key that sorts names by their characters, and the numbers in them by value.
-pub fn sort_key(name: &str) -> (Vec<u8>, String) {
+/// Returns true for the name of one of Flyway's repeatable migrations, which have no version.
+pub fn is_repeatable(name: &str) -> bool {
+    name.starts_with("R__")
+}
+
+/// Returns a key that sorts names by their characters, and the numbers in them by value. A version
+/// precedes the longer ones that begin with it, as `V1` does `V1.1`. Repeatable ones are last.
+pub fn sort_key(name: &str) -> (bool, Vec<u8>, String) {
     /// No file name has more bytes.
     const DIGITS: usize = 255;
-    let mut key = Vec::new();
-    for part in name
+    let is_number = |part: &[u8]| part[0].is_ascii_digit();
+    let parts = name
         .as_bytes()
-        .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit())
-    {
-        if part[0].is_ascii_digit() {
+        .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
+    let parts = Vec::from_iter(parts);
+    let has_prefix = matches!(parts[..], [b"V" | b"v", second, ..] if is_number(second));
+    // Flyway's versions end at `__`, and can also have `_` between their numbers.
+    let mut is_in_version = has_prefix && name.contains("__");
+    let mut key = Vec::new();
+    for (at, part) in parts.iter().copied().enumerate() {
+        let precedes_number = parts.get(at + 1).is_some_and(|next| is_number(next));
+        let is_between = at > 0 && is_number(parts[at - 1]) && precedes_number;
+        if is_number(part) {
             key.resize(key.len() + DIGITS.saturating_sub(part.len()), b'0');
+            key.extend(part);
+        } else if at == 0 && has_prefix {
+            key.push(b'V');
+        } else if is_between && (part == b"." || (part == b"_" && is_in_version)) {
+            key.push(u8::MAX);
+        } else {
+            is_in_version = false;
+            key.extend(part);
         }
-        key.extend(part);
     }
-    (key, name.to_owned())
+    (is_repeatable(name), key, name.to_owned())
 }
 
 impl Migration {
@@ -202,14 +222,6 @@ impl Migration {
             .collect()
     }
 
-    /// Returns the name by which a resumed run finds the jobs of earlier ones. It changes with the
-    /// first copy for all users, after whose correction all copies must run again.
-    pub fn script_name(&self) -> String {
-        let copies = |step: &Range<usize>| self.statements[step.start].is_for_every_user();
-        let steps = self.steps.iter().position(copies).map_or(0, |at| at + 1);
-        format!("{} {}", self.name, self.checksum_before(steps))
-    }
-
     /// Returns the position of the first statement of a step, or that after the last statement.
     pub fn start_of(&self, step: usize) -> usize {
         self.steps
@@ -261,25 +273,13 @@ mod tests {
     }
 
     #[test]
-    fn numbers_in_names_sort_by_value() {
-        let mut names = [
-            "10_a.sql",
-            "V10__a.sql",
-            "9_b.sql",
-            "0009_a.sql",
-            "V2__a.sql",
-        ];
+    fn numbers_and_versions_in_names_sort_by_value() {
+        let sorted = "1.sql 1_seed.sql 1.1.sql 1.1_fix.sql 0009_a.sql 9_b.sql 10_2fa.sql 10_a.sql \
+                      V1.sql V1__seed.sql V1.1.sql V1.1__fix.sql V1_1_1__a.sql V1_2__a.sql \
+                      V1.10__a.sql v2__a.sql V10__a.sql R__views.sql";
+        let mut names = Vec::from_iter(sorted.split(' ').rev());
         names.sort_by_key(|name| sort_key(name));
-        assert_eq!(
-            names,
-            [
-                "0009_a.sql",
-                "9_b.sql",
-                "10_a.sql",
-                "V2__a.sql",
-                "V10__a.sql"
-            ]
-        );
+        assert_eq!(names.join(" "), sorted);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use client::Client;
 use serde_json::Value;
 
-use super::files::{Migration, sort_key};
+use super::files::{Migration, is_repeatable, sort_key};
 use super::retry::{self, Retries};
 use crate::cli::error::CliError;
 
@@ -11,8 +11,8 @@ use crate::cli::error::CliError;
 /// one of several runs apply the next file, even if their files differ.
 ///
 /// Only a file without a transaction has a row before it is finished. `checksum` then covers the
-/// statements before `step`, and its `run` sets `seen_at` regularly. [`super::copies`] fills
-/// `copies`.
+/// statements before `step`, and its `run` sets `seen_at` regularly. Only earlier releases fill
+/// `copies`, see [`super::copies`].
 const CREATE: &str = "\
     CREATE NAMESPACE IF NOT EXISTS duet;
     CREATE TABLE IF NOT EXISTS duet.migrations (
@@ -154,7 +154,9 @@ fn check_unchanged(file: &Migration, record: &Record) -> Result<(), CliError> {
 }
 
 fn check_order(file: &Migration, records: &[Record]) -> Result<(), CliError> {
-    match records.last() {
+    // The rows are in another order if an earlier release has sorted their names differently.
+    let ordered = records.iter().filter(|of| !is_repeatable(&of.name));
+    match ordered.max_by_key(|of| sort_key(&of.name)) {
         Some(last) if sort_key(&last.name) > sort_key(&file.name) => {
             Err(CliError::Migration(format!(
                 "{}: the file is new, but sorts before {}, which has already run; rename it so \

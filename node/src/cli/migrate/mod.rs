@@ -99,6 +99,7 @@ pub async fn apply_all(
                 continue;
             }
         }
+        copies::check(client, file).await?;
         let run = Ulid::generate().to_string();
         let done = match records.iter().find(|record| record.name == file.name) {
             Some(record) => {
@@ -157,7 +158,7 @@ async fn apply_file(
         return stepwise::apply(client, file, 0, (run, &claim)).await;
     }
     let request = Request::transaction(file, &insert("applied", file.checksum()));
-    let sent = request.send(client, Retries::Short, Some(run)).await;
+    let sent = request.send(client, Retries::Short).await;
     sent.map_err(|failure| failure.error)
 }
 
@@ -192,7 +193,7 @@ async fn resume_file(
         file.checksum()
     );
     let sent = Request::transaction(file, &finish)
-        .send(client, Retries::Short, Some(run))
+        .send(client, Retries::Short)
         .await;
     sent.map_err(|failure| failure.error)
 }

@@ -9,17 +9,14 @@ use types::copies::WAY_TO_REWRITE;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 
 use super::files::{Migration, NO_TRANSACTION};
+use super::progress;
 use super::retry::{self, Retries};
-use super::{copies, progress};
 use crate::cli::error::CliError;
-use crate::cli::sql::copies::Script;
 use crate::cli::sql::statements::Statement;
 use crate::cli::terminal;
 
 /// SQLSTATE of a statement that cannot run inside a transaction.
 const ACTIVE_TRANSACTION: &str = "25001";
-/// SQLSTATE of a DROP that would lose rows which were not copied, among others.
-const WRONG_STATE: &str = "55000";
 
 /// The text of a request, in which each statement starts a line.
 pub struct Request<'a> {
@@ -78,14 +75,8 @@ impl<'a> Request<'a> {
         self.lines += sql.matches('\n').count() as u64 + 1;
     }
 
-    /// Sends the request and prints the server's notices. `run` is the id in the file's record, if
-    /// the file is a migration.
-    pub async fn send(
-        &self,
-        client: &Client,
-        retries: Retries,
-        run: Option<&str>,
-    ) -> Result<(), Failure> {
+    /// Sends the request and prints the server's notices.
+    pub async fn send(&self, client: &Client, retries: Retries) -> Result<(), Failure> {
         if self.parts.len() > STATEMENTS_MAX || self.text.len() > SQL_MAX_BYTES {
             let error = CliError::Migration(format!(
                 "{}: the file is too large for one request, which can have {STATEMENTS_MAX} \
@@ -98,30 +89,12 @@ impl<'a> Request<'a> {
                 is_certain: true,
             });
         }
-        let earlier = match run {
-            Some(_) => copies::read(client).await,
-            None => Ok(Vec::new()),
-        };
-        let earlier = earlier.map_err(|error| Failure {
-            error,
-            is_certain: true,
-        })?;
-        let mut script = Script {
-            name: Some(self.file.script_name()),
-            copies: earlier.clone(),
-        };
         let answer = tokio::select! {
-            answer = retry::send_after(client, &self.text, retries, &mut script) => answer,
+            answer = retry::send_text(client, &self.text, retries, true) => answer,
             never = progress::show(client, self.file) => match never {},
         };
         let answer = answer.map_err(|error| {
-            let may_be_earlier = !earlier.is_empty()
-                && matches!(&error, client::Error::Refused(refused)
-                    if refused.sqlstate.as_deref() == Some(WRONG_STATE));
-            let advice = match error.code() {
-                Some(ErrorCode::WriteConflict) => Some(WAY_TO_REWRITE),
-                _ => may_be_earlier.then_some(copies::ADVICE),
-            };
+            let advice = (error.code() == Some(ErrorCode::WriteConflict)).then_some(WAY_TO_REWRITE);
             let (is_certain, error) = (!error.maybe_applied(), self.locate(error));
             let error = match advice {
                 Some(advice) => CliError::Migration(format!("{error}\n{advice}")),
@@ -130,14 +103,6 @@ impl<'a> Request<'a> {
             Failure { error, is_certain }
         })?;
         self.print_notices(&answer);
-        if let Some(run) = run
-            && let Err(error) = copies::store(client, run, &answer, (&earlier, script.copies)).await
-        {
-            let path = self.file.path.display();
-            terminal::progress(format_args!(
-                "{path}: its copies were not recorded: {error}"
-            ));
-        }
         Ok(())
     }
 

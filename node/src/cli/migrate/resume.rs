@@ -30,7 +30,7 @@ pub fn first_step(file: &Migration, record: &Record, resume: Resume) -> Result<u
             file.steps.len()
         )));
     }
-    match unchecked_copy(file, record, first) {
+    match skipped_copy(file, first) {
         Some(problem) => Err(CliError::Migration(problem)),
         None => Ok(first),
     }
@@ -49,7 +49,7 @@ pub fn advice(file: &Migration, record: &Record) -> String {
         None => " The statements before it have taken effect, but were edited since.",
     };
     let stopped = step.saturating_sub(1) as usize;
-    let next = match unchecked_copy(file, record, stopped) {
+    let next = match skipped_copy(file, stopped) {
         Some(problem) => problem,
         None if completed(file, record).is_none() => {
             "Run `duet migrate --resume-at N` with the first statement that must run now.".into()
@@ -72,43 +72,19 @@ fn completed(file: &Migration, record: &Record) -> Option<usize> {
     (steps <= file.steps.len() && file.checksum_before(steps) == record.checksum).then_some(steps)
 }
 
-/// Returns an error message if the steps from `first` may drop data whose copy they skip.
-///
-/// The server checks a plain copy only if the DROP is in the same request. It finds a copy for
-/// every user by its job, if that has run in its present form.
-fn unchecked_copy(file: &Migration, record: &Record, first: usize) -> Option<String> {
+/// Returns an error message if the steps from `first` may drop data whose copy they skip. The
+/// server checks a DROP only against the copies in the same request.
+fn skipped_copy(file: &Migration, first: usize) -> Option<String> {
     let (skipped, rest) = file.statements.split_at(file.start_of(first));
-    let succeeded = file.start_of(completed(file, record).unwrap_or(0));
-    let drop = rest.iter().find(|statement| may_drop(statement))?;
-    let (at, copy) = skipped.iter().enumerate().find(|(at, statement)| {
-        // A copy between BEGIN and COMMIT has no job.
-        let has_job = statement.is_for_every_user() && file.steps.contains(&(*at..*at + 1));
-        may_copy(statement) && !(has_job && *at < succeeded)
-    })?;
+    let drop = rest.iter().find(|statement| statement.may_drop())?;
+    let at = skipped.iter().position(Statement::may_copy)?;
     let step = file.steps.iter().take_while(|step| step.end <= at).count();
     Some(format!(
-        "{}: cannot resume between the write in line {} and this DROP, because that write may not \
-         have copied the rows of all users. Repeat it with `duet migrate --resume-at {}`, or move \
+        "{}: cannot resume between the write in line {} and this DROP, because that write may \
+         have missed rows, or later changes. Repeat it with `duet migrate --resume-at {}`, or move \
          the DROP to a new file if the copy is complete.",
         file.place(drop.line),
-        copy.line,
+        skipped[at].line,
         step + 1
     ))
-}
-
-/// Returns true if a statement may copy values.
-fn may_copy(statement: &Statement) -> bool {
-    let has = |keyword: &str| statement.words.iter().any(|word| word == keyword);
-    statement.starts_with(&["UPDATE", "MERGE", "WITH", "DO", "EXECUTE"])
-        || (statement.starts_with(&["INSERT"]) && has("SELECT"))
-        || (statement.starts_with(&["CREATE"]) && has("TABLE") && has("SELECT"))
-        || (statement.starts_with(&["SELECT"]) && has("INTO"))
-}
-
-/// Returns true if a statement may drop a column or a table.
-fn may_drop(statement: &Statement) -> bool {
-    const HARMLESS: [&str; 6] = ["INDEX", "CONSTRAINT", "DEFAULT", "NOT", "POLICY", "VIEW"];
-    let mut pairs = statement.words.windows(2);
-    pairs.any(|pair| pair[0] == "DROP" && !HARMLESS.contains(&pair[1].as_str()))
-        || (statement.starts_with(&["DO"]) && statement.text.to_uppercase().contains("DROP"))
 }

@@ -7,7 +7,6 @@ use client::{Client, ErrorCode, RequestOptions, UnknownCause};
 use ulid::Ulid;
 
 use crate::cli::error::is_temporary;
-use crate::cli::sql::copies::{self, Script};
 use crate::cli::terminal;
 use crate::limits::{MIGRATION_ATTEMPTS_MAX, MIGRATION_CONFLICTS_MAX, MIGRATION_REQUEST_MAX_MS};
 
@@ -33,24 +32,29 @@ pub async fn send(
     sql: &str,
     retries: Retries,
 ) -> Result<SqlResponse, client::Error> {
-    send_after(client, sql, retries, &mut Script::default()).await
+    send_text(client, sql, retries, false).await
 }
 
-/// Same as [`send`] for statements of a script, to which it adds their copies.
-pub async fn send_after(
+/// Same as [`send`]. `is_file` is true for the statements of a file, whose retries are shown.
+pub async fn send_text(
     client: &Client,
     sql: &str,
     retries: Retries,
-    script: &mut Script,
+    is_file: bool,
 ) -> Result<SqlResponse, client::Error> {
     let options = RequestOptions::idempotent(Ulid::generate().to_string());
     let options = options.timeout(Duration::from_millis(MIGRATION_REQUEST_MAX_MS));
     let (mut attempts, mut conflicts, mut unknown) = (0, 0, None);
-    loop {
+    let request = wire::sql::SqlRequest {
+        sql: Some(sql.to_owned()),
         // PostgreSQL's tools begin in this namespace too.
-        let namespace = Some("public".to_owned());
-        let error = match copies::execute(client, sql, namespace, &options, script).await {
-            Ok(answer) => return Ok(answer),
+        namespace_id: Some("public".to_owned()),
+        script: is_file.then(|| serde_json::Value::from(true).into()),
+        ..Default::default()
+    };
+    loop {
+        let error = match client.execute_json(&request, &options).await {
+            Ok(answer) => return Ok(answer.body),
             // The server knows that a job has failed, even if it has committed for some owners.
             // After a `statement_timeout`, the job goes on instead.
             Err(client::Error::Unknown(UnknownCause::Server(error))) if error.status == 400 => {
@@ -72,7 +76,7 @@ pub async fn send_after(
             // A later refusal does not tell whether an earlier attempt took effect.
             return Err(unknown.unwrap_or(error));
         }
-        if script.name.is_some() {
+        if is_file {
             terminal::progress(format_args!("trying again after: {error}"));
         }
         if error.maybe_applied() {

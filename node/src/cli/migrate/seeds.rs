@@ -52,7 +52,7 @@ pub async fn seed(client: &Client, path: &Path) -> Result<(), CliError> {
             file.checksum()
         );
         let sent = Request::transaction(&file, &record)
-            .send(client, Retries::Short, None)
+            .send(client, Retries::Short)
             .await;
         sent.map_err(|failure| failure.error)?;
         super::announce(&file);

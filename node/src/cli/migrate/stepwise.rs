@@ -60,7 +60,7 @@ pub async fn apply(
         }
     };
     let sent = tokio::select! {
-        sent = request.send(client, Retries::Long, Some(run)) => sent,
+        sent = request.send(client, Retries::Long) => sent,
         never = heartbeats => never,
     };
     let Err(failure) = sent else { return Ok(()) };

@@ -1,21 +1,20 @@
-//! Carries what a script has copied from one request to the next, so that the server can refuse a
-//! DROP that would lose values.
+//! Remembers the tables that a run of `duet sql` has tried to update or copy, so that the server
+//! can refuse a DROP that would lose values.
 
 use client::api::SqlResponse;
 use client::{Client, RequestOptions};
 use serde::Deserialize;
 use types::copies::{Copied, remember};
 
-/// What the requests of one session or file share.
+/// The records that the requests of a run share.
 #[derive(Default)]
 pub struct Script {
-    /// The name by which the server finds the jobs of earlier requests.
-    pub name: Option<String>,
-    /// What these requests have copied out of USER tables.
-    pub copies: Vec<Copied>,
+    copies: Vec<Copied>,
+    /// The text and the namespace of the last request, if it has failed or was interrupted.
+    failed: Option<(String, Option<String>)>,
 }
 
-/// A response, and the `copies` of its results.
+/// A response, and the field `copied` of its results.
 #[derive(Deserialize)]
 #[serde(try_from = "serde_json::Value")]
 struct Response(SqlResponse, Vec<Copied>);
@@ -27,7 +26,7 @@ impl TryFrom<serde_json::Value> for Response {
         let results = body["results"].as_array();
         let mut copies = Vec::new();
         for result in results.into_iter().flatten() {
-            if let Some(own) = result.get("copies") {
+            if let Some(own) = result.get("copied") {
                 copies.extend(Vec::deserialize(own)?);
             }
         }
@@ -35,7 +34,7 @@ impl TryFrom<serde_json::Value> for Response {
     }
 }
 
-/// Sends a text as one request with the copies of earlier ones, and adds its own.
+/// Sends a text as one request with the records of earlier ones, and adds its own.
 pub async fn execute(
     client: &Client,
     text: &str,
@@ -43,14 +42,20 @@ pub async fn execute(
     options: &RequestOptions,
     script: &mut Script,
 ) -> Result<SqlResponse, client::Error> {
+    let own = (text.to_owned(), namespace_id.clone());
+    if let Some((text, namespace)) = script.failed.replace(own) {
+        let attempts = sql::attempted_by_text(&text, namespace.as_slice());
+        remember(&mut script.copies, &attempts);
+    }
     let request = wire::sql::SqlRequest {
         sql: Some(text.to_owned()),
         namespace_id,
-        copies: script.copies.clone(),
-        script: (script.name.clone()).map(|name| serde_json::Value::from(name).into()),
+        copied: script.copies.clone(),
+        script: Some(serde_json::Value::from(true).into()),
         ..Default::default()
     };
     let Response(response, new) = client.execute_json(&request, options).await?.body;
+    script.failed = None;
     remember(&mut script.copies, &new);
     Ok(response)
 }

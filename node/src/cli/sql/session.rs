@@ -77,10 +77,7 @@ impl Session {
             expanded: Expanded::Off,
             timing: false,
             last: String::new(),
-            script: copies::Script {
-                name: Some(ulid::Ulid::generate().to_string()),
-                copies: Vec::new(),
-            },
+            script: copies::Script::default(),
         }
     }
 

@@ -24,9 +24,24 @@ impl Statement {
         first.is_some_and(|word| keywords.contains(&word.as_str()))
     }
 
-    /// Returns true for EXECUTE AS EVERY USER.
-    pub fn is_for_every_user(&self) -> bool {
-        self.starts_with(&["EXECUTE"]) && self.words.get(2).is_some_and(|word| word == "EVERY")
+    /// Returns true if the statement may update a table, or copy its rows.
+    pub fn may_copy(&self) -> bool {
+        !sql::attempted_by_text(&self.text, &[]).is_empty()
+    }
+
+    /// Returns true if the statement may drop a column or a table, except with its namespace.
+    pub fn may_drop(&self) -> bool {
+        const OTHERS: [&str; 3] = ["CONSTRAINT", "DEFAULT", "NOT"];
+        let has = |keyword: &str| self.words.iter().any(|word| word == keyword);
+        let drops_part = |pair: &[String]| pair[0] == "DROP" && !OTHERS.contains(&&*pair[1]);
+        match Vec::from_iter(self.words.iter().take(2).map(String::as_str))[..] {
+            ["DROP", "TABLE"] => true,
+            ["DROP", "NAMESPACE" | "SCHEMA"] => false,
+            ["DROP", ..] => has("CASCADE"),
+            ["ALTER", "TABLE"] => self.words.windows(2).any(drops_part),
+            ["DO", ..] => self.text.to_uppercase().contains("DROP"),
+            _ => false,
+        }
     }
 
     /// Returns true for SET and RESET of a timeout.

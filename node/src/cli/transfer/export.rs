@@ -75,7 +75,10 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         (Some((table, columns)), _) => {
             export_table(&client, (&table, columns), &args, &mut file).await?;
         }
-        (None, Some(query)) => export_query(&client, query.clone(), &mut file, None).await?,
+        (None, Some(query)) => {
+            owners::refuse_partial(&client, query).await?;
+            export_query(&client, query.clone(), &mut file, None).await?;
+        }
         (None, None) => return Err(CliError::Usage("give a table or -c QUERY".into())),
     }
     file.finish()
@@ -114,10 +117,9 @@ async fn export_table(
     let query = table.statements.select(&columns);
     let has_owners = table.has_owners(client).await?;
     if !(has_owners && args.all_owners) {
+        owners::refuse_partial(client, &query).await?;
         if has_owners {
-            warn(
-                "each user has their own rows in this table, and only yours are exported; see --all-owners",
-            );
+            warn("each user has their own rows in this table, and only yours are exported");
         }
         return export_query(client, query, file, downloads.as_ref()).await;
     }

@@ -11,7 +11,7 @@ use super::cells::{Elements, cell_text};
 use super::json::Cells;
 use super::{OWNER, Table, first_column};
 use crate::cli::backup::persist;
-use crate::cli::error::CliError;
+use crate::cli::error::{CliError, is_temporary};
 use crate::cli::topic::select;
 
 /// Number of rows in a page, unless they are too large for one result.
@@ -27,6 +27,30 @@ struct Response {
 struct Page {
     schema: Vec<client::api::sql::SchemaField>,
     rows: Vec<Vec<Param>>,
+}
+
+/// Fails if the caller is an administrator, and a query would skip the rows of other owners.
+pub async fn refuse_partial(client: &Client, query: &str) -> Result<(), CliError> {
+    // The export itself refuses any other text.
+    let Ok(&[query]) = sql::split(query).as_deref() else {
+        return Ok(());
+    };
+    let request = wire::sql::SqlRequest {
+        // The line break ends a comment that the query may end with.
+        sql: Some(format!("EXPLAIN ({query}\n)")),
+        row_security: Some(false),
+        ..Default::default()
+    };
+    let options = RequestOptions::read();
+    let Err(error) = client.execute_json::<Json>(&request, &options).await else {
+        return Ok(());
+    };
+    let state = error.received().and_then(|of| of.sqlstate.as_deref());
+    // The export itself reports an invalid query. It may also read what policies let a user see.
+    match state == Some(SqlState::WrongState.as_str()) || is_temporary(&error) {
+        true => Err(error.into()),
+        false => Ok(()),
+    }
 }
 
 /// Calls `write` with the owner and the cells of each row. The first cell is the owner, too.

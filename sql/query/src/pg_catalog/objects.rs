@@ -154,7 +154,7 @@ impl PgCatalog {
             rounds: None,
             step: None,
             copies: &[],
-            script: None,
+            is_in_block: false,
             types: None,
             temporary: self.temporary.as_ref(),
         }

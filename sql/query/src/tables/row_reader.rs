@@ -10,17 +10,19 @@ use sql_catalog::catalog::{Catalog, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
+use sql_catalog::unexpected::{Reason, Unexpected};
+use sql_catalog::work;
 use sql_functions::settings::{ROW_SECURITY, switch};
 use storage::keys::{Kind, meta, rows};
-use storage::{Direction, KeyRange, Pair, Read};
+use storage::{Direction, KeyRange, Pair, Read, purges};
 use types::enum_type::add_label;
 use types::grant::Privilege;
 use types::ids::{ColumnId, Version, WallTimeUs};
 use types::row::{self, MalformedRow};
-use types::schema::{Column, Table};
+use types::schema::{Column, Role, Table};
 use types::state_time::StateTime;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::row_filter::{PolicySet, RowFilter};
 use super::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, is_from_key, owner};
@@ -93,7 +95,8 @@ impl RowAccess {
 impl<T: Deref<Target = Table>> RowAccess<T> {
     /// Opens the rows of the session's user. Returns `PERMISSION_DENIED` if a privilege is missing.
     /// If the policies of the table bind the user, `policies` must return their filter. The
-    /// setting `row_security = off` makes that an error too.
+    /// setting `row_security = off` makes that an error too, and so it does if an administrator
+    /// would read a table without the rows of its [other owners](other_owner).
     pub fn for_caller(
         read: &dyn Read,
         catalog: &Catalog,
@@ -112,6 +115,18 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
                 table.name
             );
             return Err(Error::new(ErrorCode::PermissionDenied, message).into());
+        }
+        if setting() == Some(false)
+            && privileges == [Privilege::Select]
+            && let Some(owner) = other_owner(read, &table, session)?
+        {
+            let message = format!(
+                "table {} has rows of other owners, such as \"{owner}\", which the result would \
+                 lack; read them with `duet export --all-owners`, EXECUTE AS EVERY USER (…) or \
+                 EXECUTE AS USER 'name' (…)",
+                table.qualified_name()
+            );
+            return Err(SqlState::WrongState.failed(message).into());
         }
         Ok(RowAccess {
             filter: is_bound.then(policies).transpose()?,
@@ -203,6 +218,41 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
         let stored = read.get(&key)?.ok_or_else(|| corrupt(&self.table, &key))?;
         Ok((key.into(), stored.into()))
     }
+}
+
+/// Returns an owner whose rows in a table an administrator's statement skips. Returns `None` for
+/// lower roles, and in EXECUTE AS. Rows that have expired or are being purged do not count.
+///
+/// # Errors
+/// Those of [`work::step`], and if the storage fails.
+pub fn other_owner(
+    read: &dyn Read,
+    table: &Table,
+    session: &Session<'_>,
+) -> Result<Option<String>> {
+    if session.role < Role::Dba || session.is_acting || !table.kind.has_owner() {
+        return Ok(None);
+    }
+    let reader = RowAccess::for_system(SystemReason::Job, table, None).reader(read)?;
+    let mut range = KeyRange::prefix(&rows::table_prefix(table.storage_id()));
+    let first = |range: &KeyRange| read.scan(range, Direction::Forward).next().transpose();
+    while let Some((key, stored)) = first(&range)? {
+        work::step(1)?;
+        let Ok((id, Some(owner), _)) = rows::split_row(&key) else {
+            return Err(corrupt(table, &key).into());
+        };
+        let is_purged = || purges::is_unfinished(&Unexpected(Reason::Search, read), &owner);
+        let next = if owner == session.user || is_purged()? {
+            KeyRange::prefix(&rows::owner_prefix(id, Some(&owner))).end
+        } else if reader.has_expired(versioned(&key, &stored)?.1) {
+            Some([&key[..], &[0]].concat())
+        } else {
+            return Ok(Some(owner));
+        };
+        let Some(next) = next else { break };
+        range.start = next;
+    }
+    Ok(None)
 }
 
 /// Returns the key of the row that an index entry refers to.

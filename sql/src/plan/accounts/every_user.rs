@@ -100,7 +100,7 @@ fn tables(context: &Context<'_>, every: &EveryUser) -> Result<Vec<Arc<Table>>> {
     for name in tables_of(&every.statement) {
         // This refuses system tables, as EXECUTE AS USER does.
         context.written(&name)?;
-        for table in base_tables(context, &name)?.into_iter().map(|of| of.table) {
+        for table in base_tables(context, &name)? {
             table.require_durable(KIND)?;
             if table.is_temporary() && !context.in_transaction && !every.is_query() {
                 let message = format!(

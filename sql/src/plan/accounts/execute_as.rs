@@ -56,6 +56,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) ->
         | Statement::Insert(_)
         | Statement::Update(_)
         | Statement::Delete(_)
+        | Statement::Merge(_)
         | Statement::With(_)) => Box::pin(locking::plan_part(&inner, statement)).await?,
         Statement::Publish(publish) => publish::plan_as(&inner, publish, &user).await?,
         Statement::Notify(notify) => steps::notify(&inner, notify)?,

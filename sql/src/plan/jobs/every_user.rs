@@ -14,10 +14,10 @@ use sql_catalog::session::Param;
 use sql_functions::time_zone;
 use sql_syntax::statement;
 use storage::Read;
-use types::copies::{Copied, NamedColumn, remember};
+use types::copies::{Copied, cover_until, remember};
 use types::ids::{JobId, LogIndex, TableId, WallTimeUs};
-use types::job::{EveryUser, Job, JobState, JobWork};
-use types::schema::Table;
+use types::job::{EveryUser, Job, JobState, JobWork, NamedColumn};
+use types::schema::{Column, Table};
 use types::{Error, ErrorCode, Feature, SqlState, row};
 
 use crate::limits::{EVERY_USER_FAILURES_MAX, EVERY_USER_MAX_BYTES, RAISE_MAX_BYTES};
@@ -39,6 +39,7 @@ pub(in crate::plan) fn answer(tag: &str, progress: &Progress) -> Answer {
     let verb = match tag {
         "INSERT" => "Inserted",
         "UPDATE" => "Updated",
+        "MERGE" => "Merged",
         _ => "Deleted",
     };
     let Progress { changed, done, .. } = progress;
@@ -59,7 +60,8 @@ pub(in crate::plan) fn start(
     let writes_to = |id| tables.iter().any(|table| table.storage_id() == id);
     let mut all = coverage::extended(context, &mut expectations, writes_to)?;
     remember(&mut all, &copies);
-    let columns = |table: &Table| table.columns.iter().map(NamedColumn::of).collect();
+    let named = |column: &Column| NamedColumn(column.id, column.name.clone());
+    let columns = |table: &Table| table.columns.iter().map(named).collect();
     let work = EveryUser {
         // The text can end with a comment.
         text: format!("EXECUTE AS EVERY USER ({}\n)", every.text),
@@ -77,8 +79,8 @@ pub(in crate::plan) fn start(
             .iter()
             .map(|table| (table.id, columns(table)))
             .collect(),
-        copies: all,
-        script: session.script.map(str::to_owned),
+        copied: all,
+        copies: [],
         owners_done: 0,
         failed: Vec::new(),
         failure: None,
@@ -111,26 +113,18 @@ pub(in crate::plan) fn start(
 /// # Errors
 /// `INTERNAL_ERROR` if the record is damaged.
 pub fn every_user_params(work: &EveryUser) -> types::Result<Vec<Param>> {
-    decode_params(&work.params, &work.param_types)
-}
-
-/// Returns parameters as the fields of a row, and the types that their client has declared.
-pub(in crate::plan) fn encode_params(params: &[Param]) -> (Vec<u8>, Vec<Option<String>>) {
-    let declared = |param: &Param| param.declared.as_deref().map(str::to_owned);
-    let values = row::encode(0, (0..).zip(params.iter().map(|param| &param.value)));
-    (values, params.iter().map(declared).collect())
-}
-
-/// Reads the result of [`encode_params`].
-pub(in crate::plan) fn decode_params(
-    values: &[u8],
-    types: &[Option<String>],
-) -> types::Result<Vec<Param>> {
-    let mut params = super::rewrite::params(values)?;
-    for (param, declared) in params.iter_mut().zip(types) {
+    let mut params = super::rewrite::params(&work.params)?;
+    for (param, declared) in params.iter_mut().zip(&work.param_types) {
         param.declared = declared.as_deref().map(Arc::from);
     }
     Ok(params)
+}
+
+/// Returns parameters as the fields of a row, and the types that their client has declared.
+fn encode_params(params: &[Param]) -> (Vec<u8>, Vec<Option<String>>) {
+    let declared = |param: &Param| param.declared.as_deref().map(str::to_owned);
+    let values = row::encode(0, (0..).zip(params.iter().map(|param| &param.value)));
+    (values, params.iter().map(declared).collect())
 }
 
 /// Returns the work and the position of such a job. That of a job which has ended is empty.
@@ -191,7 +185,7 @@ pub(in crate::plan) fn advance(
         job.rows_done = progress.changed;
         if let JobWork::EveryUser(work) = &mut job.work {
             work.owners_done = progress.done;
-            covered = coverage::extend_in_job(context, &mut work.copies, found.version.index);
+            covered = coverage::extend_in_job(context, &mut work.copied, found.version.index);
         }
     })?;
     plan.expectations.extend(moved.expectations);
@@ -297,8 +291,7 @@ impl Planner {
                 JobState::failed(&error)
             }
         };
-        let is_done = job.state == JobState::Done;
-        coverage::cover_until(&mut work.copies, if is_done { stepped } else { 0 });
+        cover_until(&mut work.copied, stepped);
         job.updated_at = now;
         Ok(Some(job))
     }

@@ -20,6 +20,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::accounts::owned;
 use crate::plan::context::Context;
+use crate::plan::copies;
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::messages::dropped_sources::cancel_messages;
@@ -45,6 +46,9 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
     }
     if let Some(plan) = add_referencing(context, &mut tables, truncate.cascade)? {
         return Ok(plan);
+    }
+    for found in &tables {
+        copies::refuse_other_owners(context, &found.record)?;
     }
     let names: Vec<String> = tables.iter().map(|t| t.record.qualified_name()).collect();
     let answer = Answer::done(match names.as_slice() {

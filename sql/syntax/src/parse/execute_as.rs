@@ -5,7 +5,7 @@ use types::Result;
 
 use super::dml::{delete, insert, select, update};
 use super::tokens::{Tokens, unsupported};
-use super::{queues, steps, with};
+use super::{merge, queues, steps, with};
 use crate::statement::{EveryUser, ExecuteAs, Statement};
 
 pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
@@ -46,7 +46,7 @@ fn every_user(tokens: &mut Tokens<'_>) -> Result<Statement> {
 fn not_for_every_user(statement: &Statement) -> Option<&'static str> {
     let returning = match statement {
         _ if statement.locks_rows() => return Some("FOR UPDATE"),
-        Statement::Select(_) | Statement::LeaderSelect(_) => return None,
+        Statement::Select(_) | Statement::LeaderSelect(_) | Statement::Merge(_) => return None,
         Statement::Insert(insert) => &insert.returning,
         Statement::Update(update) => &update.returning,
         Statement::Delete(delete) => &delete.returning,
@@ -72,6 +72,8 @@ fn inner(tokens: &mut Tokens<'_>) -> Result<Statement> {
         update(tokens)?
     } else if tokens.take_words(&["DELETE"]) {
         delete(tokens)?
+    } else if tokens.take_words(&["MERGE"]) {
+        merge::merge(tokens)?
     } else if tokens.take_words(&["PUBLISH"]) {
         queues::publish(tokens)?
     } else if tokens.take_words(&["SIGNAL"]) {
@@ -79,6 +81,7 @@ fn inner(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["CANCEL"]) {
         steps::notify(tokens, false)?
     } else {
-        return Err(tokens.expected("SELECT, INSERT, UPDATE, DELETE, PUBLISH, SIGNAL or CANCEL"));
+        let expected = "SELECT, INSERT, UPDATE, DELETE, MERGE, PUBLISH, SIGNAL or CANCEL";
+        return Err(tokens.expected(expected));
     })
 }

@@ -39,7 +39,7 @@ impl OpenTransaction {
     ) -> Result<StatementSession> {
         let mut session = cx.session(current)?;
         session.now = self.now;
-        types::copies::remember(&mut session.copies, &*self.copies);
+        types::copies::remember(&mut session.copies, self.copies.all());
         // A namespace in the request takes precedence over that of an earlier USE.
         session.namespace = session.namespace.or_else(|| self.namespace.clone());
         Ok(session)

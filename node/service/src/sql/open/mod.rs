@@ -10,6 +10,7 @@
 //! SERIALIZABLE transaction, this includes everything that it has read.
 
 mod begin;
+mod copies;
 pub(super) mod entered;
 mod idle;
 mod load;
@@ -30,7 +31,6 @@ use storage::{Batch, Savepoint, Snapshot};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
 use tokio::task::{JoinHandle, block_in_place};
 use types::command::Command;
-use types::copies::Copied;
 use types::ids::{LogIndex, Term, WallTimeUs};
 use types::limits::TRANSACTION_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
@@ -40,6 +40,7 @@ use crate::limits::{
 };
 
 pub use self::begin::BeginTransaction;
+use self::copies::OpenCopies;
 pub use self::load::{BeginLoad, LoadRequest};
 use crate::capacity::reserve::Roles;
 use crate::capacity::share::{Share, Shares};
@@ -99,8 +100,7 @@ pub struct OpenTransaction {
     spills: Spills,
     user: String,
     savepoints: Vec<NamedSavepoint>,
-    /// What the statements have copied. The client learns that from COMMIT.
-    copies: Arc<Vec<Copied>>,
+    copies: OpenCopies,
     /// Time at which the last request of the transaction ended.
     used: Instant,
     /// True until the first request, if the client was told when the transaction expires.
@@ -115,7 +115,7 @@ struct NamedSavepoint {
     /// `None` if the state has been replaced since.
     state: Option<Savepoint>,
     changes: Mark,
-    copies: Arc<Vec<Copied>>,
+    copies: usize,
     locks: LockMark,
 }
 
@@ -265,7 +265,7 @@ impl OpenTransaction {
             namespace,
             state: Some(exclusive(&mut self.state)?.savepoint()),
             changes: self.changes.mark(),
-            copies: Arc::clone(&self.copies),
+            copies: self.copies.mark(),
             locks: self.locks.mark(),
         });
         Ok(())
@@ -293,7 +293,7 @@ impl OpenTransaction {
             self.state = Arc::new(self.changes.changed_state(&mut self.next_ordinal)?);
         }
         self.locks.release_after(savepoint.locks);
-        self.copies = savepoint.copies;
+        self.copies.roll_back_to(savepoint.copies);
         self.bytes = self.changes.encoded_len();
         self.namespace.clone_from(&savepoint.namespace);
         self.set_savepoint(name, savepoint.namespace)?;
@@ -495,7 +495,7 @@ impl OpenTransactions {
             spills: self.spills.clone(),
             user: user.to_owned(),
             savepoints: Vec::new(),
-            copies: Arc::default(),
+            copies: OpenCopies::default(),
             used: Instant::now(),
             is_unused: call.session.backend_pid == 0,
             _slot: slot,

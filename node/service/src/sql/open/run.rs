@@ -9,9 +9,11 @@ use sql::statement::{Class, Control, Direct};
 use sql::{Round, Statement};
 use storage::keys::Kind;
 use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
+use types::copies::Copied;
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
+use types::schema::Role;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::entered::InTransaction;
@@ -126,10 +128,10 @@ impl InTransaction<'_, '_> {
         let has_failed = std::mem::replace(&mut open.failed, true);
         let result = match class {
             Class::Control(Control::Commit) => {
-                let copies = std::mem::take(&mut open.copies);
+                let copies = open.copies.all().cloned().collect();
                 let mut result = self.commit_open(held, has_failed).await?;
                 if !result.set.rolled_back {
-                    result.set.copies = Arc::unwrap_or_clone(copies);
+                    result.set.copied = copies;
                 }
                 return Ok(result);
             }
@@ -178,6 +180,7 @@ impl InTransaction<'_, '_> {
         open.failed = result.is_err();
         if open.failed {
             open.release_failed();
+            self.note_failed(at, open);
         }
         if let (Class::Use(namespace), Ok(_)) = (class, &result) {
             open.namespace = Some(namespace.to_owned());
@@ -185,6 +188,16 @@ impl InTransaction<'_, '_> {
         }
         self.entered.held = Some(held);
         result
+    }
+
+    /// Remembers the tables of a statement that has failed, in case the transaction goes on from a
+    /// savepoint. A client with a search path remembers them itself.
+    fn note_failed(&self, at: usize, open: &mut OpenTransaction) {
+        if self.cx.role() >= Role::Dba && self.cx.call.session.schemas.is_empty() {
+            let namespace = self.cx.state.namespace.clone().or(open.namespace.clone());
+            let attempts = sql::attempted(&self.cx.statements[at..=at], namespace.as_slice());
+            open.copies.add(&attempts);
+        }
     }
 
     /// Runs a statement that takes effect at once. After CONSUME, the transaction moves on if it
@@ -272,9 +285,9 @@ impl InTransaction<'_, '_> {
             self.check_references(open, false).await?;
         }
         open.check_reads()?;
-        for copy in std::mem::take(&mut result.copies) {
-            types::copies::remember(Arc::make_mut(&mut open.copies), [&copy]);
-        }
+        open.copies.add(&result.copied);
+        let copied = std::mem::take(&mut result.copied).into_iter();
+        result.copied = copied.filter_map(Copied::uncommitted).collect();
         Ok(StatementResult::new(result, open.index))
     }
 

@@ -14,7 +14,7 @@ use types::{Error, ErrorCode, Result};
 use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
-use crate::limits::{REQUEST_COPIES_MAX, SCRIPT_MAX_BYTES};
+use crate::limits::REQUEST_COPIES_MAX;
 use crate::sql::trees::Trees;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
@@ -37,10 +37,12 @@ pub struct BoundStatement {
     pub next: Option<NextMessages>,
     /// The ids of their claim and their consumer.
     pub next_ids: [Option<String>; 2],
-    /// What the client's earlier requests have copied.
+    /// The tables that the client's earlier requests have tried to update or copy.
     pub copies: Vec<Copied>,
-    /// The name that the requests of one session or file share.
-    pub script: Option<String>,
+    /// See [`SqlRequest::script`].
+    pub is_migration: bool,
+    /// See [`SqlRequest::row_security`].
+    pub row_security: Option<bool>,
     /// True if these messages come with the types of their columns.
     pub next_has_types: bool,
 }
@@ -124,9 +126,9 @@ impl BoundStatement {
                  of SQL text"
             ));
         }
-        if request.copies.len() > REQUEST_COPIES_MAX {
+        if request.copied.len() > REQUEST_COPIES_MAX {
             return wrong(format!(
-                "a request can have at most {REQUEST_COPIES_MAX} copies"
+                "a request can have at most {REQUEST_COPIES_MAX} entries in copied"
             ));
         }
         // Refuse parameters that exceed the user's memory before they fill it.
@@ -173,20 +175,11 @@ impl BoundStatement {
             })
         };
         let mut copies = Vec::new();
-        remember(&mut copies, &request.copies);
-        // Releases have ignored this field, whatever its type was.
-        let script: Option<String> = request
-            .script
-            .and_then(|of| serde_json::from_str(of.json()).ok());
-        if script
-            .as_ref()
-            .is_some_and(|of| of.len() > SCRIPT_MAX_BYTES)
-        {
-            return wrong(format!("script can have at most {SCRIPT_MAX_BYTES} bytes"));
-        }
+        remember(&mut copies, &request.copied);
         Ok(BoundStatement {
             copies,
-            script,
+            is_migration: request.script.is_some(),
+            row_security: request.row_security,
             next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
             next_has_types: match request.column_types.filter(|_| request.next.is_some()) {
                 Some(given) => wants_types(&given)?,
@@ -236,8 +229,9 @@ impl BoundStatement {
         }
         SqlRequest {
             param_types: types,
-            copies: self.copies.clone(),
-            script: self.script.clone().map(|of| Json::from(of).into()),
+            copied: self.copies.clone(),
+            script: self.is_migration.then(|| Json::from(true).into()),
+            row_security: self.row_security,
             namespace_id: self.namespace.clone(),
             sql: Some(self.text.clone()),
             params: Some(values.into_iter().map(Into::into).collect()),

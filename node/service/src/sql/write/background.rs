@@ -137,7 +137,12 @@ impl Committer<'_, '_> {
         let done = self.cancellable(job, done).await;
         let done = done.map_err(|error| with_lasting_change(unit, error))?;
         let own = jobs::result(&done.record)?;
-        Ok((done.version.index, own.map_or(results, |own| vec![own])))
+        let Some(mut own) = own else {
+            return Ok((done.version.index, results));
+        };
+        let planned = results.into_iter().flat_map(|of| of.copied);
+        own.copied.splice(..0, planned);
+        Ok((done.version.index, vec![own]))
     }
 }
 

@@ -156,7 +156,7 @@ impl Committer<'_, '_> {
         );
         let mut error = Error::new(ErrorCode::WriteConflict, message);
         // Clients repeat a conflict by themselves, and a migration would hold up the writers again.
-        if self.cx.request.script.is_some() {
+        if self.cx.request.is_migration {
             error.code = ErrorCode::SqlExecutionError;
         }
         error

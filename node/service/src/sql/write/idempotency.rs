@@ -130,13 +130,17 @@ impl Committer<'_, '_> {
         let results = if stored.is_empty() {
             let answer = Answer::done("Already done; the result was too large to be stored");
             let result = render::result(&answer, "DONE", &self.cx.caller()?.user, self.cx.room)?;
-            vec![
+            let mut results = vec![
                 ResultSet {
                     result_lost: true,
                     ..result
                 };
                 unit.statements.len()
-            ]
+            ];
+            if let Some(last) = results.last_mut().filter(|_| self.cx.role() >= Role::Dba) {
+                last.copied = sql::attempted(unit.statements, self.cx.state.namespace.as_slice());
+            }
+            results
         } else {
             let mut results = render::from_stored(&stored).map_err(types::Error::maybe_applied)?;
             let counts = replayed.reached.iter().copied().map(CommandResult::Reached);

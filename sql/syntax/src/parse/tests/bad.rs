@@ -304,7 +304,7 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
     (
         "EXECUTE AS USER 'u' (DROP TABLE t)",
         (1, 22),
-        "SELECT, INSERT, UPDATE, DELETE, PUBLISH, SIGNAL or CANCEL",
+        "SELECT, INSERT, UPDATE, DELETE, MERGE, PUBLISH, SIGNAL or CANCEL",
     ),
     (
         "EXECUTE AS USER 'u' (EXECUTE AS USER 'v' (SELECT 1))",

@@ -14,7 +14,7 @@ const DOWN: [&str; 4] = [
 const UP: [&str; 4] = ["migrate:up", "+gooseup", "+migrateup", "upmigration"];
 /// Those of MyBatis, Play and tern, in the same form.
 const OTHER_DOWN: [&str; 3] = ["//@undo", "!downs", "createabove/dropbelow"];
-/// Words that make a comment look like the start of such a part.
+/// Words that mark a comment as the start of such a part, or a name as that of such a file.
 const UNDO_WORDS: [&str; 8] = [
     "down",
     "downs",
@@ -25,6 +25,8 @@ const UNDO_WORDS: [&str; 8] = [
     "reverse",
     "teardown",
 ];
+/// The words in the name of a file that stand where its undo file has one of [`UNDO_WORDS`].
+const DO_WORDS: [&str; 6] = ["up", "upgrade", "do", "apply", "forward", "deploy"];
 /// The words that such a comment can have beside them.
 const OTHER_WORDS: [&str; 11] = [
     "migrate",
@@ -119,20 +121,51 @@ pub fn is_undo_file(name: &str, all: &[String]) -> bool {
         [number, way @ ("do" | "undo"), ..] if is_number(number) => way == "undo",
         _ => parts[1..].last().is_some_and(is_undo),
     };
-    // db-migrate has `x-down.sql` beside `x-up.sql`, and Flyway `U1__x.sql` beside `V1__x.sql`.
+    // Flyway has `U1__x.sql` beside `V1__x.sql`.
     let has = |meant: &dyn Fn(&str) -> bool| all.iter().any(|of| meant(&of.to_lowercase()));
-    let words = |name: &str| Vec::from_iter(name.split(['-', '_', '.']).map(str::to_owned));
-    let mut twin = words(&lower);
-    let down = twin.iter_mut().rfind(|word| *word == "down");
-    let has_down = down.map(|word| "up".clone_into(word)).is_some();
     let version = |name: &str| name.split("__").next().map(|of| of.replace(".sql", ""));
     let versioned = lower
         .strip_prefix('u')
         .filter(|rest| rest.starts_with(char::is_numeric));
     has_part
-        || (has_down && has(&|of| words(of) == twin))
+        || all.iter().any(|other| undoes(name, other))
         || versioned
             .is_some_and(|own| has(&|of| of.strip_prefix('v').and_then(version) == version(own)))
+}
+
+/// Returns true if a name is that of another file, or its version, with one more word about
+/// undoing. The other file can have a word such as `up` instead, as in db-migrate.
+fn undoes(name: &str, other: &str) -> bool {
+    let own = words(name);
+    let undo_words = (0..own.len()).filter(|at| UNDO_WORDS.contains(&own[*at].as_str()));
+    let mut rests = undo_words.map(|at| [&own[..at], &own[at + 1..]].concat());
+    rests.any(|rest| {
+        let all = words(other);
+        let mut plain = all.clone();
+        plain.retain(|word| !DO_WORDS.contains(&word.as_str()));
+        let is_version = |word: &&String| word.trim_start_matches('v').parse::<u64>().is_ok();
+        let version = all.iter().take_while(is_version);
+        let is_migration = other.to_lowercase().ends_with(".sql") && all != own;
+        let has_same_version = !rest.is_empty() && version.eq(&rest);
+        is_migration && (all == rest || plain == rest || has_same_version)
+    })
+}
+
+/// Returns the words of a name in lower case, without its extension.
+fn words(name: &str) -> Vec<String> {
+    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+    let mut spaced = String::new();
+    for letter in stem.chars() {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(letter);
+    }
+    let words = spaced.split(|of: char| !of.is_alphanumeric());
+    words
+        .filter(|word| !word.is_empty())
+        .map(str::to_lowercase)
+        .collect()
 }
 
 #[cfg(test)]
@@ -142,10 +175,13 @@ mod tests {
     #[test]
     fn a_name_that_only_contains_such_a_word_is_a_migration() {
         let undoing = "1.down.sql 2_a.ROLLBACK.sql 003.undo.a.sql 4.undo.sql 5_a.undo.sql \
-                       6-a-down.sql U7.1__a.sql down.sql U13.sql 14_down_a.sql 15.revert.sql";
+                       6-a-down.sql U7.1__a.sql down.sql U13.sql 14_down_a.sql 15.revert.sql \
+                       17_nick_down.sql 17-rollback-nick.sql 18_NickUndo.SQL 19_down.sql \
+                       20_scale_down_down.sql 21_a_downgrade.sql undo.sql";
         let others = "003.do.a.sql 6-a-up.sql V7.1__a.sql up.sql 8_scale_down.sql 9_undo_log.sql \
-                      10.do.undo_log.sql 11_add_undo.sql users__a.sql undo.sql 12.markdown.sql \
-                      V13.sql 14_up_a.sql 16.do.undo.sql";
+                      10.do.undo_log.sql 11_add_undo.sql users__a.sql 12.markdown.sql \
+                      V13.sql 14_up_a.sql 16.do.undo.sql 17_nick.sql 18_Nick.sql 19_a.sql \
+                      20_scale_down.sql 21_a_upgrade.sql 22_nick_down.sql 8_add_users.sql";
         let all: Vec<String> = [undoing, others]
             .iter()
             .flat_map(|names| names.split_whitespace().map(str::to_owned))

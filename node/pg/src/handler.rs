@@ -261,6 +261,9 @@ impl SimpleQueryHandler for Handler {
     {
         let session = session(client)?;
         let statements = long_texts::split(&session.client, &message.query).await;
+        if statements.is_err() {
+            session.note_unsplit(&message.query).await;
+        }
         let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         if statements.is_empty() {
             let empty = EmptyQueryResponse::new();
@@ -269,6 +272,7 @@ impl SimpleQueryHandler for Handler {
                 .await?;
         }
         let done = run_all(client, &session, &statements, traceparent).await;
+        session.note_end_of_message(done.is_err()).await;
         let is_copying = matches!(client.state(), PgWireConnectionState::CopyInProgress(_));
         if done.is_ok() && is_copying {
             // The message is answered when the client has sent its data.

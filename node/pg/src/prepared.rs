@@ -371,6 +371,9 @@ impl QueryParser for Preparer {
         }
         let session = session(client)?;
         let statements = long_texts::split(&session.client, text).await;
+        if statements.is_err() {
+            session.note_unsplit(text).await;
+        }
         let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         let chosen: Vec<_> = self.oids.iter().copied().map(values::known).collect();
         let declared = chosen

@@ -414,6 +414,7 @@ impl Session {
         let mut parts = Vec::new();
         for text in statements.iter().filter(|_| statements.len() > 1) {
             let sent = self.parsed(text).await.ok();
+            self.note_part(text, sent.as_ref()).await;
             parts.push(sent.as_ref().map_or(Part::Write, Sent::part));
             if let Some(SessionStatement::Copy(copy)) = sent.as_ref().and_then(Sent::of_session)
                 && copy.is_from

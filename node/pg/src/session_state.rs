@@ -65,6 +65,10 @@ pub struct SessionState {
     pub numbers: Vec<TakenNumber>,
     /// The tables that the client has tried to update or copy.
     pub copies: Vec<Copied>,
+    /// The records that `copies` gets if the current message of several statements fails.
+    pub copies_of_message: Vec<Copied>,
+    /// True during COPY TO.
+    pub is_exporting: bool,
     /// The last log index that the client has seen. Later statements see at least this state.
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
@@ -183,6 +187,8 @@ impl SessionState {
             tables: ClientTables::default(),
             numbers: Vec::new(),
             copies: Vec::new(),
+            copies_of_message: Vec::new(),
+            is_exporting: false,
             seen,
             continues_statement: false,
             was_told_jsonb: false,
@@ -200,6 +206,10 @@ impl SessionState {
     /// the process id that the client knows for its connection.
     pub fn session(&self, backend_pid: i32) -> ClientSession {
         let transaction = self.transaction.as_ref();
+        let mut settings = self.changed_settings();
+        if self.is_exporting {
+            settings.insert(sql::query::COPY_TO.to_owned(), "on".to_owned());
+        }
         ClientSession {
             transaction: transaction.and_then(|transaction| transaction.id.clone()),
             locks: self.locks.session(),
@@ -207,7 +217,7 @@ impl SessionState {
             time_zone: Some(self.chosen.time_zone.name().to_owned()),
             backend_pid,
             schemas: self.chosen.schemas.clone(),
-            settings: Arc::new(self.changed_settings()),
+            settings: Arc::new(settings),
             numbers: self.numbers.clone(),
             continues_statement: self.continues_statement,
         }

@@ -63,7 +63,7 @@ pub use system::{
 pub use tables::keys::key_of_result;
 pub use tables::row_filter::{Ground, PolicySet, RowFilter};
 pub use tables::row_reader::{
-    RowAccess, RowReader, SystemReason, other_owner, row_key_of_entry, rows_from,
+    COPY_TO, RowAccess, RowReader, SystemReason, other_owner, row_key_of_entry, rows_from,
 };
 pub use tables::search::codes::vector_code;
 pub use tables::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, owner};

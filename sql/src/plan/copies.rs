@@ -29,8 +29,15 @@ use super::owners::base_tables;
 /// # Errors
 /// SQLSTATE 55000 if the statement skips the rows of other owners, or drops a partly copied table.
 pub(super) fn follow(context: &Context<'_>, statement: &Statement, mut plan: Plan) -> Result<Plan> {
-    // The statements in DO have done this themselves.
-    if context.session.role < Role::Dba || matches!(statement, Statement::Do(_)) {
+    if context.session.role < Role::Dba {
+        return Ok(plan);
+    }
+    // The statements in DO have done the rest themselves.
+    if let Statement::Do(block) = statement {
+        for table in with_owners(context, &attempts::through_variables(block))? {
+            refuse_other_owners(context, &table)?;
+            plan.copies.push(Copied::Partial(table.id));
+        }
         return Ok(plan);
     }
     if statement.may_define() {
@@ -85,12 +92,6 @@ pub(super) fn made_for_all(context: &Context<'_>, every: &EveryUser) -> Result<V
         });
     }
     Ok(copies)
-}
-
-/// Returns the records of a query in DO that copies values into variables.
-pub(super) fn made_in_variables(context: &Context<'_>, query: &Statement) -> Result<Vec<Copied>> {
-    let tables = with_owners(context, &Mentions::of(query).read())?;
-    Ok(tables.iter().map(|of| Copied::Partial(of.id)).collect())
 }
 
 /// Returns the USER and STREAM tables that have these names, or are behind views with these names.

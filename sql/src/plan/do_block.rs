@@ -17,7 +17,6 @@ use sql_catalog::work;
 use sql_syntax::statement::{DoBlock, DoHandler, DoRaise, DoStep, DoTargets, OTHERS, Statement};
 use sqlparser::ast::Expr;
 use types::copies::{Copied, remember};
-use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
@@ -25,7 +24,6 @@ use self::values::{assigned, converted, first_row, is_true, query, takes_numbers
 use self::variables::Variables;
 use super::context::Context;
 use super::copies::attempts::attempted_in;
-use super::copies::made_in_variables;
 use super::draft::Plan;
 use super::raised::message;
 use super::rows::references::Enforcer;
@@ -373,10 +371,6 @@ async fn run_into(
         return Ok(plan);
     }
     progress.copies.extend_from_slice(&plan.copies);
-    if statement.is_read() && context.session.role >= Role::Dba {
-        let copies = made_in_variables(context, statement)?;
-        progress.copies.extend(copies);
-    }
     let Some((row, count)) = first_row(&mut plan) else {
         return Err(invalid("INTO used with a command that cannot return data").into());
     };

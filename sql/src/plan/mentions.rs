@@ -56,6 +56,12 @@ impl Mentions {
         mentions
     }
 
+    pub fn of_expr(expr: &Expr) -> Mentions {
+        let mut mentions = Mentions::default();
+        mentions.part(expr);
+        mentions
+    }
+
     /// Returns the tables whose rows the statement reads.
     pub fn read(&self) -> Vec<QualifiedName> {
         let read = self.tables.iter().filter(|(_, is_read)| *is_read);

@@ -85,7 +85,16 @@ async fn a_plain_statement_of_an_administrator_fails_instead_of_skipping_owners(
             "EXECUTE AS USER 'cy' (INSERT INTO other VALUES (1)); DELETE FROM other",
             true,
         ),
-        ("SET row_security = off; COPY t TO STDOUT", true),
+        ("COPY t TO STDOUT", true),
+        ("COPY (SELECT * FROM v) TO STDOUT", true),
+        (
+            "DO $$ DECLARE x TEXT := (SELECT max(title) FROM t); BEGIN INSERT INTO other VALUES (1, x); END $$",
+            true,
+        ),
+        (
+            "DO $$ DECLARE x TEXT; BEGIN x := (SELECT max(title) FROM t); UPDATE other SET new = x; END $$",
+            true,
+        ),
         (
             "SET row_security = off; SELECT id FROM v WHERE id = 1",
             true,
@@ -178,6 +187,10 @@ const SESSIONS: &[(&str, bool)] = &[
     ("{all}; BEGIN; SAVEPOINT s; {all}; ROLLBACK TO s; COMMIT; {drop}", true),
     ("DO $$ BEGIN {copy};EXCEPTION WHEN OTHERS THEN NULL;END $$; {drop}", true),
     ("DO $$ DECLARE x TEXT;BEGIN SELECT title INTO x FROM t;INSERT INTO other VALUES (1, x);END $$; {drop}", true),
+    ("BEGIN; CREATE VIEW w AS SELECT * FROM t; CREATE TABLE saved AS SELECT * FROM w; COMMIT; {drop}", true),
+    ("BEGIN; ALTER TABLE t RENAME TO old; INSERT INTO other SELECT * FROM old; COMMIT; {drop}", true),
+    ("SELECT 1; ALTER TABLE t ADD new TEXT;{all}; {drop}", true),
+    ("SELECT 1; {every} (UPDATE t SET new = title || '); {drop}", true),
     ("{all}; {ann}; {drop}", true),
     ("{all}; {ann}; INSERT INTO t VALUES (5); {drop}", true),
     ("{all}; {ann}; BEGIN; ALTER TABLE t ALTER helper TYPE INT USING id; {drop}", true),

@@ -48,7 +48,12 @@ where
             let target = (table(session, name).await?, frozen);
             receive::begin(client, session, target, columns, copy.options, is_extended).await
         }
-        subject => send::send(client, session, subject, copy.options).await,
+        subject => {
+            session.set_exporting(true).await;
+            let sent = send::send(client, session, subject, copy.options).await;
+            session.set_exporting(false).await;
+            sent
+        }
     }
 }
 

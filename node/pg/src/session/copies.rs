@@ -7,8 +7,42 @@ use sql::Statement;
 use sql::statement::SessionStatement;
 use types::copies::remember;
 
+use super::Session;
 use crate::session_state::SessionState;
 use crate::statement::Sent;
+
+impl Session {
+    /// Notes a statement of a message with several, which does not run if an earlier one fails.
+    pub(super) async fn note_part(&self, text: &str, sent: Option<&Sent<'_>>) {
+        let mut state = self.state.lock().await;
+        let attempts = match sent {
+            Some(sent) => sql::attempted(&sent.parsed, &path(&state)),
+            None => sql::attempted_by_words(text, &path(&state)),
+        };
+        remember(&mut state.copies_of_message, &attempts);
+    }
+
+    /// Remembers all statements of a message if it has failed.
+    pub async fn note_end_of_message(&self, has_failed: bool) {
+        let mut state = self.state.lock().await;
+        let attempts = std::mem::take(&mut state.copies_of_message);
+        if has_failed {
+            remember(&mut state.copies, &attempts);
+        }
+    }
+
+    /// Remembers a text that could not be split into statements.
+    pub async fn note_unsplit(&self, text: &str) {
+        let mut state = self.state.lock().await;
+        let attempts = sql::attempted_by_words(text, &path(&state));
+        remember(&mut state.copies, &attempts);
+    }
+
+    /// Marks the start or the end of COPY TO, see [`sql::query::COPY_TO`].
+    pub async fn set_exporting(&self, is_exporting: bool) {
+        self.state.lock().await.is_exporting = is_exporting;
+    }
+}
 
 /// Adds the records that a statement needs.
 pub fn send(state: &SessionState, sent: &Sent<'_>, to: &mut BoundStatement) {

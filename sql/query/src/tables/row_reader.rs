@@ -27,6 +27,10 @@ use types::{Error, ErrorCode, SqlState};
 use super::row_filter::{PolicySet, RowFilter};
 use super::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, is_from_key, owner};
 
+/// The setting that a session has during COPY TO. An administrator then reads a table only if the
+/// result lacks no owner's rows.
+pub const COPY_TO: &str = "duet.copy_to";
+
 /// Why the system reads or writes the rows of any owner, without checking rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemReason {
@@ -116,7 +120,10 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
             );
             return Err(Error::new(ErrorCode::PermissionDenied, message).into());
         }
-        if setting() == Some(false)
+        let is_export = session
+            .settings
+            .is_some_and(|all| all.contains_key(COPY_TO));
+        if (is_export || setting() == Some(false))
             && privileges == [Privilege::Select]
             && let Some(owner) = other_owner(read, &table, session)?
         {

@@ -3,7 +3,7 @@
 
 use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
-use sql_syntax::statement::{DoStep, Statement};
+use sql_syntax::statement::{DoBlock, DoStep, Statement};
 use types::copies::{COPIES_MAX, Copied};
 use types::limits::NAME_MAX_BYTES;
 
@@ -26,13 +26,35 @@ pub(super) fn reads_rows(statement: &Statement) -> bool {
 pub(super) fn copied_names(statement: &Statement) -> Vec<QualifiedName> {
     match statement {
         Statement::EveryUser(every) => copied_names(&every.statement),
-        Statement::Do(block) => copied_in(block.all_steps()),
+        Statement::Do(block) => [copied_in(block.all_steps()), through_variables(block)].concat(),
         _ if reads_rows(statement) => {
             let mentions = Some(Mentions::of(statement)).filter(|of| of.stores_values);
             mentions.map(|of| of.read()).unwrap_or_default()
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the tables and views that a block reads into variables, if it also stores values.
+pub(super) fn through_variables(block: &DoBlock) -> Vec<QualifiedName> {
+    let (mut names, mut stores_values, mut steps) = (Vec::new(), false, block.all_steps());
+    while let Some(step) = steps.pop() {
+        let read = match step {
+            DoStep::Run(statement) | DoStep::Into(statement, _) => {
+                if let Statement::Do(inner) = &**statement {
+                    steps.extend(inner.all_steps());
+                }
+                let mentions = Mentions::of(statement);
+                stores_values |= mentions.stores_values;
+                matches!(step, DoStep::Into(..)).then_some(mentions)
+            }
+            DoStep::Declare(variable) => variable.default.as_ref().map(Mentions::of_expr),
+            DoStep::Assign(_, value) => Some(Mentions::of_expr(value)),
+            _ => None,
+        };
+        names.extend(read.iter().flat_map(Mentions::read));
+    }
+    if stores_values { names } else { Vec::new() }
 }
 
 fn copied_in(steps: Vec<&DoStep>) -> Vec<QualifiedName> {

@@ -12,7 +12,7 @@ use sql_syntax::statement::{Statement, TableChange};
 use storage::Read;
 use storage::keys::{Kind, catalog as keys};
 use types::SqlState;
-use types::command::CommandKind;
+use types::command::{CommandKind, RequireVersion};
 use types::copies::{Copied, WAY_TO_REWRITE};
 use types::ids::JobId;
 use types::job::JobWork;
@@ -24,6 +24,9 @@ use crate::plan::draft::Plan;
 use crate::plan::owners::base_tables;
 use crate::plan::transaction::reshaped::decode;
 use crate::plan::unchanged::{key_unchanged, table_unchanged};
+
+/// The version of apply from which all members pass on the records of their sessions.
+const RECORDS_APPLY_VERSION: u32 = 15;
 
 /// Checks the columns and tables that a plan drops against the copies of the session and of jobs.
 pub(super) fn check(context: &Context<'_>, statement: &Statement, plan: &mut Plan) -> Result<()> {
@@ -45,6 +48,15 @@ pub(super) fn check(context: &Context<'_>, statement: &Statement, plan: &mut Pla
         // No job may start before the commit either.
         let jobs = key_unchanged(context.snapshot(), keys::counter(keys::COUNTER_JOB).into())?;
         plan.expectations.push(jobs);
+        // The client of a member with an earlier version sends no records.
+        // This read must not make a transaction conflict with the owners.
+        let read = context.snapshot();
+        let read: &dyn Read = read.unrecorded().map_or(read, |base| base);
+        if other_owner(read, &table, &context.session)?.is_some() {
+            let apply_version = RECORDS_APPLY_VERSION;
+            let required = CommandKind::RequireVersion(RequireVersion { apply_version });
+            plan.commands.insert(0, required.into());
+        }
         let all = || plan.copies.iter().chain(context.session.copies);
         let any = all().find(|of| **of == Copied::AnyTable);
         let Some(copy) = any.or_else(|| all().find(|of| of.table() == Some(table.id))) else {
@@ -98,6 +110,10 @@ fn resolved(context: &Context<'_>) -> Result<Vec<Copied>> {
             ..*context
         };
         let tables = base_tables(&earlier, &QualifiedName { namespace, name })?;
+        if tables.is_empty() {
+            // A view or a new name may have been rolled back with the statement.
+            copies.push(Copied::AnyTable);
+        }
         let tables = tables.iter().filter(|table| table.kind.has_owner());
         copies.extend(tables.map(|table| Copied::Partial(table.id)));
     }

@@ -31,20 +31,33 @@ pub(super) fn of(base: &dyn Read, write: &Write) -> storage::Result<Vec<Reshaped
         let Some(stored) = base.get(&change.key)? else {
             continue;
         };
-        let record = versioned(&change.key, &stored)?.1;
-        let before = decode(record)?;
-        if before.view.is_some() || before.is_temporary() || change.after.as_deref() == Some(record)
-        {
+        let before = decode(versioned(&change.key, &stored)?.1)?;
+        if before.view.is_some() || before.is_temporary() {
             continue;
         }
         let storage_id = before.storage_id();
         let after = change.after.as_deref().map(decode).transpose()?;
+        if after.as_ref().is_some_and(|of| has_same_rows(&before, of)) {
+            continue;
+        }
         reshaped.push(Reshaped {
             storage_id,
             loses_rows: after.is_none_or(|after| after.storage_id() != storage_id),
         });
     }
     Ok(reshaped)
+}
+
+/// Returns true if two definitions differ at most in their indexes, which protect themselves
+/// against concurrent writes.
+fn has_same_rows(before: &Table, after: &Table) -> bool {
+    let with_old_indexes = Table {
+        indexes: before.indexes.clone(),
+        schema_version: before.schema_version,
+        next_column_id: before.next_column_id,
+        ..after.clone()
+    };
+    with_old_indexes == *before
 }
 
 /// Decodes the record of a table.

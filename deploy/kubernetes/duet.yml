@@ -149,7 +149,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: duet}
       containers:
         - name: duet
-          image: duet:0.1.0
+          image: duet:0.2.0
           command: ["/bin/sh", "/etc/duet/start.sh"]
           env:
             - name: POD_NAME

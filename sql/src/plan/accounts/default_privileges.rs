@@ -14,8 +14,11 @@ use sql_catalog::work;
 use sql_syntax::statement::{CreateTable, DefaultPrivileges};
 use storage::keys::catalog as keys;
 use types::Feature;
+use types::grant::{GrantObject, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Namespace, Role, Table};
 
+use super::remaining::no_effect;
+use crate::limits::REMAINING_RIGHTS_MAX;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan, json};
 
@@ -57,7 +60,43 @@ pub(in crate::plan) fn alter(context: &Context<'_>, change: &DefaultPrivileges) 
         draft.put(found.key, json(&namespace));
         draft.audit_object(&context.session, ACTION, name, details);
     }
-    Ok(draft.into_plan(Answer::done("Default privileges changed"))?)
+    let mut answer = Answer::done("Default privileges changed");
+    if !change.is_grant {
+        for right in remaining_rights(context, &change.namespaces)? {
+            answer = answer.with_warning(right);
+        }
+    }
+    Ok(draft.into_plan(answer)?)
+}
+
+/// Returns the warnings of a REVOKE in these namespaces, or in all if `names` is empty. A grant on
+/// a namespace lets PUBLIC read its new tables, whatever their level is.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if a named namespace has such a grant, and no default is public.
+fn remaining_rights(context: &Context<'_>, names: &[String]) -> Result<Vec<String>> {
+    let (catalog, read) = (context.catalog(), context.unexpected(Reason::Rights));
+    let (mut rights, mut removes) = (Vec::new(), false);
+    for found in catalog.all_namespaces(&read)? {
+        work::step(1)?;
+        let namespace = &found.record;
+        if !names.is_empty() && !names.contains(&namespace.name) {
+            continue;
+        }
+        removes |= has_public_default(context, namespace)?;
+        let grant = catalog.grant(&read, GrantObject::Namespace(namespace.id), &PUBLIC)?;
+        if grant.is_some_and(|found| found.record.privileges.contains(&Privilege::Select)) {
+            rights.push(format!(
+                "PUBLIC keeps SELECT on the new tables of {} through a grant on the namespace",
+                namespace.name
+            ));
+        }
+    }
+    rights.truncate(REMAINING_RIGHTS_MAX);
+    match removes || names.is_empty() || rights.is_empty() {
+        true => Ok(rights),
+        false => Err(no_effect(&rights.join("; ")).into()),
+    }
 }
 
 /// Takes back the public defaults of single namespaces.

@@ -14,7 +14,7 @@ use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode, Feature};
 
 use super::remaining;
-use super::users::no_user;
+use super::unknown_names::no_user;
 use crate::limits::GRANTS_MAX;
 use crate::plan::context::{Context, failed, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};

@@ -16,7 +16,7 @@ use types::grant::{GrantObject, Grantee, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Role, Table};
 use types::{Error, SqlState};
 
-use super::users::no_user;
+use super::unknown_names::no_user;
 use crate::limits::REMAINING_RIGHTS_MAX;
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;

@@ -7,9 +7,20 @@ use sql_catalog::work;
 use sql_syntax::statement::Given;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange, Read};
+use types::{Error, ErrorCode, SqlState};
 
-use super::users::{PROVIDER_PREFIX, no_user};
 use crate::plan::context::Context;
+
+/// The beginning of the names of the users of identity providers.
+pub(super) const PROVIDER_PREFIX: &str = "oidc:";
+
+/// Returns the error for a name without an account.
+pub(in crate::plan) fn no_user(name: &str) -> Error {
+    SqlState::UndefinedObject.error(
+        ErrorCode::NotFound,
+        format!("role \"{name}\" does not exist"),
+    )
+}
 
 /// Refuses a name without an account that differs from an account only in case.
 pub(in crate::plan) fn refuse_other_case(

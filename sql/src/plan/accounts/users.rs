@@ -19,10 +19,11 @@ use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::{Role, User};
 use types::state_time::StateTime;
 use types::value::Value;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Feature, SqlState};
 
 use super::unknown_names::{
-    has_keys, is_known, other_user, owns_rows, refuse_for, refuse_other_case,
+    PROVIDER_PREFIX, has_keys, is_known, no_user, other_user, owns_rows, refuse_for,
+    refuse_other_case,
 };
 use super::{owned, purging, user_bytes, user_settings};
 use crate::plan::context::{Context, failed, invalid};
@@ -35,8 +36,6 @@ use crate::plan::unchanged::key_unchanged;
 /// The account that every cluster has. It cannot be dropped, so that an administrator always
 /// exists.
 const ROOT: &str = "root";
-/// The beginning of the names of the users of identity providers.
-pub(super) const PROVIDER_PREFIX: &str = "oidc:";
 const MICROS_PER_SECOND: i64 = 1_000_000;
 
 pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateUser) -> Result<Plan> {
@@ -426,13 +425,6 @@ fn existing(context: &Context<'_>, name: &str) -> Result<Found<User>> {
     let found = found.ok_or_else(|| no_user(name))?;
     context.require(found.record.role, &format!("changing user \"{name}\""))?;
     Ok(found)
-}
-
-pub(in crate::plan) fn no_user(name: &str) -> Error {
-    SqlState::UndefinedObject.error(
-        ErrorCode::NotFound,
-        format!("role \"{name}\" does not exist"),
-    )
 }
 
 fn may_grant(context: &Context<'_>, role: Role) -> Result<()> {

@@ -8,7 +8,7 @@ use types::schema::Role;
 use types::{Error, SqlState};
 
 use super::{column_sequences, functions};
-use crate::plan::accounts::users::no_user;
+use crate::plan::accounts::unknown_names::no_user;
 use crate::plan::context::{Context, no_namespace, not_found};
 use crate::plan::draft::Draft;
 use crate::plan::user_types::type_users::{self, no_type};

@@ -146,6 +146,21 @@ fn a_revoke_warns_of_the_rights_that_remain_and_fails_if_it_removes_none() {
 }
 
 #[test]
+fn default_privileges_do_not_overrule_a_grant_on_the_namespace() {
+    let database = database();
+    database.ok("root", "GRANT SELECT ON NAMESPACE demo TO PUBLIC");
+    for scope in ["", "IN SCHEMA demo"] {
+        let alter = format!("ALTER DEFAULT PRIVILEGES {scope}");
+        let revoke = format!("{alter} REVOKE SELECT ON TABLES FROM PUBLIC");
+        if !scope.is_empty() {
+            assert_fails(&database, &revoke, "a grant on the namespace");
+        }
+        database.ok("root", &format!("{alter} GRANT SELECT ON TABLES TO PUBLIC"));
+        assert!(warnings(&database, &revoke)[0].contains("a grant on the namespace"));
+    }
+}
+
+#[test]
 fn a_mistaken_name_is_refused() {
     let database = database();
     database.ok("root", r#"CREATE USER "McPat"; CREATE USER "McPatty""#);

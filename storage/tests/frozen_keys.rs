@@ -134,12 +134,6 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (storage::keys::cron::definition(4, "s"), "00012400000004730001"),
         (storage::keys::cron::next(4, "s"), "0001250000000004730001"),
         (storage::keys::cron::last(4, "s"), "0001250100000004730001"),
-        (SCHEDULE.pending(b"pk"), "000118000000020000000400706b"),
-        (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
-        (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
-        (SCHEDULE.changed(b"pk"), "000118000000020000000403706b"),
-        (SCHEDULE.writer(b"pk"), "000118000000020000000405706b"),
-        (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
         (catalog::file_use(types::file::FileId { period: 2, number: [3; 16] }, b"pk"), "0001390000000203030303030303030303030303030303706b"),
         (storage::keys::children::link((1, "g", 2), 3), "00013a0100000001670001000000020000000000000003"),
         (storage::keys::children::member(&storage::keys::children::family((1, "g", 2), 7, 3), (4, "h", 5), 6), "00013a0200000001670001000000020000000000000007000000000000000300000004680001000000050000000000000006"),
@@ -151,6 +145,18 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (topics::idempotency("ann", "k", 1), "000132616e6e00016b000100000001"),
         (topics::idempotency_age(0x0a0b, "ann", "k", 1), "0001330000000000000a0b616e6e00016b000100000001"),
         (storage::keys::staged::piece(2, 3, 4), "00013400000000000000020000000300000004"),
+    ]
+}
+
+#[rustfmt::skip]
+fn schedule_keys() -> Vec<(Vec<u8>, &'static str)> {
+    vec![
+        (SCHEDULE.pending(b"pk"), "000118000000020000000400706b"),
+        (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
+        (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
+        (SCHEDULE.changed(b"pk"), "000118000000020000000403706b"),
+        (SCHEDULE.writer(b"pk"), "000118000000020000000405706b"),
+        (storage::keys::schedules::dropped_sources(), "000118000000000000000004"),
     ]
 }
 
@@ -186,7 +192,7 @@ fn version(index: u64, ordinal: u32) -> types::ids::Version {
 
 #[test]
 fn keys_of_the_state_are_frozen() {
-    let keys = [state_keys(), file_keys(), search_keys()].concat();
+    let keys = [state_keys(), schedule_keys(), file_keys(), search_keys()].concat();
     for (key, frozen) in &keys {
         assert_eq!(hex(key), *frozen);
     }

@@ -281,7 +281,7 @@ fn a_file_is_copied_to_another_table_only_by_users_who_can_read_it() {
     database.ok(
         "root",
         "CREATE TABLE demo.secret (f FILE) WITH (ACCESS_LEVEL = 'PRIVATE');
-         CREATE TABLE demo.open (f FILE); GRANT INSERT ON demo.open TO PUBLIC;
+         CREATE TABLE demo.open (f FILE); GRANT SELECT, INSERT ON demo.open TO PUBLIC;
          CREATE USER TABLE demo.own (f FILE)",
     );
     database.ok("root", "INSERT INTO demo.secret VALUES (FILE('photo'))");

@@ -221,6 +221,19 @@ impl Database {
             .expect("memory");
     }
 
+    /// Returns the database with a state that names the latest version of apply, as a node's does.
+    pub fn upgraded(self) -> Database {
+        let time = StateTime {
+            wall_time: NOW,
+            apply_version: APPLY_VERSION,
+        };
+        let (key, value) = (meta::applied(), time.encode_to_vec());
+        self.storage
+            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .expect("memory");
+        self
+    }
+
     /// Runs all statements in a text as the user `who`. Returns the answer to the last one.
     pub fn run(&self, who: &str, text: &str) -> Result<Answer, Error> {
         self.run_with(who, text, &[])

@@ -615,7 +615,7 @@ fn errors_of_actions_show_only_rows_that_the_caller_can_read() {
             "CREATE USER al WITH PASSWORD 'password12345' ROLE 'user'",
             "CREATE TABLE p (id INT PRIMARY KEY)",
             "INSERT INTO p VALUES (1), (2)",
-            "GRANT DELETE ON p TO al",
+            "GRANT SELECT, DELETE ON p TO al",
             &tables,
         ] {
             database.ok("root", text);

@@ -371,7 +371,10 @@ fn a_transaction_can_grant_what_it_creates() {
 #[test]
 fn revoking_from_all_users_protects_a_public_table() {
     let database = database();
-    database.ok("root", "CREATE TABLE open (id INT PRIMARY KEY)");
+    database.ok(
+        "root",
+        "CREATE TABLE open (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'PUBLIC')",
+    );
     database.ok("root", "CREATE VIEW shown AS SELECT * FROM open");
     database.ok("root", "REVOKE INSERT ON open FROM PUBLIC");
     assert_eq!(database.plan_or_read("alice", "SELECT * FROM open"), Ok(()));

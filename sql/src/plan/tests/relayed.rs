@@ -150,7 +150,7 @@ fn rights_policies_constraints_and_the_size_of_a_row_apply() {
     let database = database();
     let error = database.refused("ann", INSERT);
     assert_error(&error, ErrorCode::PermissionDenied, "permission denied");
-    let policy = "GRANT INSERT ON m TO ann; ALTER TABLE m ENABLE ROW LEVEL SECURITY;
+    let policy = "GRANT SELECT, INSERT ON m TO ann; ALTER TABLE m ENABLE ROW LEVEL SECURITY;
                   CREATE POLICY small ON m USING (id < 5)";
     database.ok("root", policy);
     assert_eq!(relayed(&database.plan("ann", INSERT).unwrap()).len(), 1);

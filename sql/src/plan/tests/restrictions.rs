@@ -13,6 +13,7 @@ fn database() -> Database {
         "CREATE TABLE secret (id INT) WITH (ACCESS_LEVEL = 'DBA')",
         "CREATE TOPIC e",
     ])
+    .upgraded()
 }
 
 fn assert_fails(database: &Database, statement: &str, reason: &str) {
@@ -198,7 +199,8 @@ fn drop_user_reserves_the_name_until_purge_if_a_topic_exists() {
     let database = database();
     let again = "DROP USER ann; CREATE USER ann";
     assert_fails(&database, &format!("BEGIN; {again}; COMMIT"), "reserved");
-    assert_fails(&database, again, "reserved");
+    database.ok("root", "DROP USER ann");
+    assert_fails(&database, "CREATE USER ann", "reserved");
     database.ok("root", "DROP TOPIC e; ALTER USER ann LOGIN");
     let error = database.refused("root", "CREATE USER IF NOT EXISTS ann");
     assert_eq!(error.state, SqlState::DuplicateObject);

@@ -10,7 +10,10 @@ use super::fixture::{Database, NOW, assert_error, rows_of, text};
 
 fn with_users() -> Database {
     let database = Database::seeded();
-    database.ok("root", "CREATE TABLE public (id INT PRIMARY KEY)");
+    database.ok(
+        "root",
+        "CREATE TABLE public (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'PUBLIC')",
+    );
     database.ok(
         "root",
         "CREATE TABLE private (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'PRIVATE')",
@@ -409,7 +412,10 @@ fn a_user_can_be_dropped_in_a_transaction_that_deleted_their_rows() {
 #[test]
 fn only_administrators_lock_out_and_only_up_to_their_role() {
     let database = with_users();
-    database.ok("root", "CREATE USER boss ROLE 'system'");
+    database.ok(
+        "root",
+        "CREATE USER boss ROLE 'system'; CREATE USER root ROLE 'system'",
+    );
     for (who, statement, part) in [
         ("agent", "ALTER USER alice NOLOGIN", "permission denied"),
         ("alice", "ALTER USER alice LOGIN", "permission denied"),

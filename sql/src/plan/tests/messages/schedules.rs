@@ -327,12 +327,15 @@ fn send_writers(database: &Database, seconds: i64) -> Vec<String> {
 
 /// Returns a database in which ann has written two rows that refer to rows of `p`.
 fn with_writers(sources: &str) -> Database {
-    database(&format!(
+    let database = database("SELECT 1").upgraded();
+    let setup = format!(
         "CREATE TABLE p (n BIGINT PRIMARY KEY); INSERT INTO p VALUES (1), (2), (7);
         ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES p ON UPDATE CASCADE ON DELETE SET NULL;
         GRANT ALL ON t TO PUBLIC; GRANT ALL ON p TO PUBLIC;
         {sources}; EXECUTE AS USER 'ann' ({TWO_ROWS})"
-    ))
+    );
+    database.ok("root", &setup);
+    database
 }
 
 fn as_bob(statement: &str) -> String {
@@ -356,7 +359,10 @@ fn the_writer_of_a_scheduled_message_is_the_user_who_last_changed_its_row() {
         ("ALTER TABLE t ADD note TEXT DEFAULT 'a'".into(), "1 ann"),
         (without_source(update("n = 7")), "1 bob"),
         (without_source(update("id = 3")), "3 bob"),
-        (format!("{}; DROP USER bob PURGE", update("n = 7")), "1 "),
+        (
+            format!("CREATE USER bob; {}; DROP USER bob PURGE", update("n = 7")),
+            "1 ",
+        ),
     ] {
         let database = with_writers(ADD);
         database.ok("root", &change);

@@ -320,7 +320,7 @@ fn show_and_describe() {
     );
     database.ok(
         "root",
-        "CREATE NAMESPACE more; CREATE TABLE more.open (a INT)",
+        "CREATE NAMESPACE more; CREATE TABLE more.open (a INT) WITH (ACCESS_LEVEL = 'PUBLIC')",
     );
     database.ok(
         "root",

@@ -73,7 +73,8 @@ fn users_see_only_the_comments_of_tables_that_they_may_read() {
     database.ok("root", "COMMENT ON INDEX secret_pkey IS 'by employee'");
     database.ok(
         "root",
-        "CREATE TABLE open (id INT); COMMENT ON TABLE open IS 'prices'",
+        "CREATE TABLE open (id INT) WITH (ACCESS_LEVEL = 'PUBLIC');
+         COMMENT ON TABLE open IS 'prices'",
     );
     let all = "SELECT description FROM pg_description";
     assert_eq!(database.rows("root", all).len(), 4);

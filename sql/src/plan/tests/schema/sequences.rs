@@ -532,7 +532,7 @@ fn names_of_sequences_are_checked() {
 fn each_role_sees_only_the_sequences_that_it_may_use() {
     let database = empty();
     for statement in [
-        "CREATE TABLE t (id SERIAL PRIMARY KEY)",
+        "CREATE TABLE t (id SERIAL PRIMARY KEY) WITH (ACCESS_LEVEL = 'PUBLIC')",
         "CREATE TABLE secret (id SERIAL PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
         "CREATE SEQUENCE numbers",
         "CREATE USER agent WITH PASSWORD 'password' ROLE 'service'",

@@ -12,7 +12,7 @@ use crate::plan::tests::fixture::{Database, NOW, assert_error};
 fn database() -> Database {
     let database = Database::with(&[
         "CREATE NAMESPACE demo",
-        "CREATE TABLE t (id INT PRIMARY KEY, a TEXT)",
+        "CREATE TABLE t (id INT PRIMARY KEY, a TEXT) WITH (ACCESS_LEVEL = 'PUBLIC')",
         "INSERT INTO t VALUES (1, 'shared')",
     ]);
     database.audited();

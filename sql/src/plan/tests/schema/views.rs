@@ -110,6 +110,7 @@ fn names_in_a_view_keep_their_meaning() {
 fn a_view_shows_only_rows_that_the_user_may_read() {
     let database = database();
     for text in [
+        "GRANT SELECT ON t TO PUBLIC",
         "CREATE USER TABLE own (id INT PRIMARY KEY, a TEXT)",
         "CREATE TABLE secret (id INT PRIMARY KEY) WITH (access_level = 'PRIVATE')",
         "CREATE VIEW mine AS SELECT * FROM own",

@@ -156,6 +156,7 @@ fn an_alias_hides_the_name_of_the_table() {
 fn users_join_only_what_they_may_read() {
     let database = database();
     for text in [
+        "GRANT SELECT ON t, u TO PUBLIC",
         "CREATE USER TABLE own (id INT PRIMARY KEY, a INT)",
         "CREATE TABLE secret (id INT PRIMARY KEY) WITH (access_level = 'PRIVATE')",
         "CREATE USER worker WITH PASSWORD 'password' ROLE 'service'",

@@ -52,8 +52,6 @@ const DEFINITIONS: &str = "
     CREATE USER TABLE passages (id INT PRIMARY KEY, words TSVECTOR, place VECTOR(2));
     CREATE TOPIC events;
     CREATE TOPIC dead;
-    CREATE USER former;
-    DROP USER former;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
     CREATE POLICY staff ON TOPIC events FOR SIGNAL USING (key IN (SELECT name FROM parent));
     ALTER TOPIC events ADD SOURCE child ON INSERT DELIVER AT (due);
@@ -93,7 +91,7 @@ pub fn rich_database() -> Database {
     database.run(DEFINITIONS);
     let follow = upkeep::follow(&*database.engine.snapshot(), 1, NOW);
     database.apply(follow.unwrap().unwrap());
-    database.run(ROWS);
+    database.run_upgraded(ROWS);
     let own_change = database.plan_as_ann(Role::User, "ALTER USER ann SET EMAIL 'ann@example.org'");
     database.apply(Envelope {
         commands: own_change.commands,
@@ -130,6 +128,29 @@ impl Database {
             index: 0,
             elapsed_ms: 0,
         }
+    }
+
+    /// Stores the version of apply, which some plans depend on.
+    fn name_version(&mut self) {
+        let time = StateTime {
+            wall_time: NOW,
+            apply_version: APPLY_VERSION,
+        };
+        let (key, value) = (meta::applied(), time.encode_to_vec());
+        self.engine
+            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .unwrap();
+    }
+
+    /// Runs statements on a state that names its version of apply.
+    fn run_upgraded(&mut self, text: &str) {
+        self.name_version();
+        self.run(text);
+        let mut batch = Batch::new(self.state());
+        batch.delete(meta::applied());
+        self.engine
+            .write(&batch.into_ops(), Durability::Flushed)
+            .unwrap();
     }
 
     pub fn now(&self) -> WallTimeUs {
@@ -217,14 +238,7 @@ impl Database {
     /// postings for later.
     fn search_indexes(&mut self) {
         // The planner fills an index only if the state names its version of apply.
-        let time = StateTime {
-            wall_time: NOW,
-            apply_version: APPLY_VERSION,
-        };
-        let (key, value) = (meta::applied(), time.encode_to_vec());
-        self.engine
-            .write(&[Op::Put { key, value }], Durability::Flushed)
-            .unwrap();
+        self.name_version();
         self.run(
             "CREATE INDEX by_words ON passages USING gin (words);
              CREATE INDEX nearest ON passages USING hnsw (place vector_l2_ops)",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::keys::Kind;
+use storage::keys::{Kind, catalog};
 use storage::{Direction, KeyRange, Read, Scan, Snapshot};
 use types::command::{Expectation, ExpectationKind};
 use types::ids::Version;
@@ -101,10 +101,11 @@ impl Read for Prediction {
 }
 
 /// Returns true for keys that a plan protects by itself, and never through the version of a row.
+/// Like the account, the end of the caller's login is only checked when a statement is planned.
 fn is_apart_from_rows(key: &[u8]) -> bool {
     Kind::of(key).is_some_and(|kind| {
         kind.is_definition() || matches!(kind, Kind::Meta | Kind::SequencePosition)
-    })
+    }) || key.starts_with(&catalog::ended_logins())
 }
 
 fn unchanged(key: &[u8], stored: Option<&[u8]>) -> Option<Expectation> {

@@ -14,7 +14,7 @@ use crate::{Answer, Client, Error, RequestOptions, UnknownCause};
 /// Options of a consumer.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
-    /// Start position, used only if the group has no position yet.
+    /// Start position, used only if the group has no position yet. Default: the oldest message.
     pub start: StartPosition,
     /// Largest number of messages in a batch.
     pub limit: Option<u32>,
@@ -32,7 +32,7 @@ pub struct ConsumerOptions {
 impl Default for ConsumerOptions {
     fn default() -> ConsumerOptions {
         ConsumerOptions {
-            start: StartPosition::Latest,
+            start: StartPosition::Earliest,
             limit: None,
             partition_id: None,
             timeout_seconds: 5,

@@ -41,7 +41,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName | User
         | IndexName | Audit | Job | Sequence | SequencePosition | File | Grant | Type | Row
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
-        | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
+        | Tail | DeadLetter | JobCopy | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
         | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery | FileUse
         | FileMove | FileCopy | FileGarbage | Child | Search | Posting | Pending => {

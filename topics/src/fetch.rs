@@ -94,7 +94,7 @@ pub fn fetch(
 /// Reads the messages of a grant in offset order. Returns at most `max_bytes` stored bytes, but
 /// always the first message. If some messages did not fit, the second value is the offset of the
 /// first of them. The caller then has to release the lease's offsets from this one on. Skips
-/// messages that retention has removed since the grant, unless REDRIVE has left the group a copy,
+/// messages that retention has removed since the grant, unless the group has a copy,
 /// and those that were erased since.
 pub fn fetch_granted(
     read: &dyn Read,
@@ -112,7 +112,7 @@ pub fn fetch_granted(
         let range = granted.start.max(tail.earliest)..granted.end.min(tail.next);
         let (partition, deliveries) = (grant.partition, granted.deliveries);
         for offset in granted.start..granted.end.min(tail.earliest) {
-            let key = keys::queues::redriven(topic, group, partition, offset);
+            let key = keys::queues::job_copy(topic, group, partition, offset);
             let Some(stored) = read.get(&key)? else {
                 continue;
             };
@@ -144,14 +144,14 @@ pub fn fetch_granted(
     Ok((out, None))
 }
 
-/// Reads one message of a group: that in the topic, or else the copy that REDRIVE has left it.
+/// Reads one message of a group: that in the topic, or else the group's copy.
 pub(crate) fn fetch_one(
     read: &dyn Read,
     (topic, group): (TopicId, &str),
     partition: PartitionId,
     offset: Offset,
 ) -> storage::Result<Option<Fetched>> {
-    let copy = keys::queues::redriven(topic, group, partition, offset);
+    let copy = keys::queues::job_copy(topic, group, partition, offset);
     for key in [keys::topics::message(topic, partition, offset), copy] {
         if let Some(stored) = read.get(&key)? {
             return Ok(Some(Fetched {

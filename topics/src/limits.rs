@@ -44,6 +44,31 @@ pub const TEND_MAX_BYTES: usize = 8 * MIB;
 /// at once: those that are not acknowledged, up to the last one that was delivered. Beyond: 400
 /// `INVALID_INPUT`.
 pub const ARRANGE_MAX: usize = 50_000;
+/// Maximum number of turns that one claim passes on because other partitions have used them.
+/// Beyond: such turns are taken.
+pub const ROUND_PASSES_MAX: usize = 10_000;
+/// Number of a group's records of next turns. If two users or tenants share one, each may get a
+/// turn too early.
+pub const ROUND_RECORDS_MAX: u64 = 65_536;
+/// Maximum number of dead jobs that one command ends because their letters are gone. The leader
+/// proposes the rest.
+pub const SWEEP_MAX: usize = 256;
+
+// ---- Retention --------------------------------------------------------------------------------
+
+/// Number of scanned messages that a copy for a queue counts as, for each [`COPY_COST_BYTES`] that
+/// it begins. This limits the copies that one round of retention makes.
+pub const COPY_COST: usize = 10;
+/// See [`COPY_COST`].
+pub const COPY_COST_BYTES: usize = 8 * KIB;
+/// Maximum number of a queue's copies that one command removes for `retention_max_bytes`. The next
+/// round continues.
+pub const COPIES_DROP_MAX: usize = 10_000;
+/// Their size. Beyond: as for [`COPIES_DROP_MAX`].
+pub const COPIES_DROP_MAX_BYTES: u64 = 64 * MIB as u64;
+/// Number of unfinished messages in a row behind which retention looks for finished ones, to make
+/// room for copies. Beyond: the oldest copies are removed instead.
+pub const RETENTION_LOOKAHEAD_MAX: u64 = 1_000;
 
 // ---- Steps, signals and cancels ---------------------------------------------------------------
 
@@ -51,23 +76,28 @@ pub const ARRANGE_MAX: usize = 50_000;
 pub const STEPS_MAX: usize = 1_000;
 /// Size of their results together. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const STEPS_MAX_BYTES: usize = 8 * MIB;
-/// Size of the steps that one nack can move to dead letters, or one reset take from them.
-/// Beyond: 400 `INVALID_INPUT`.
+/// Size of the steps that one nack can move to dead letters, or one reset take from them, in entries
+/// before version 15 of apply. Beyond: 400 `INVALID_INPUT`.
 pub const NACK_STEPS_MAX_BYTES: usize = 64 * MIB;
 /// Maximum number of a message's signals that no wait has used. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const SIGNALS_MAX: usize = 100;
 /// Size of their values together. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const SIGNALS_MAX_BYTES: usize = 256 * KIB;
-/// Maximum number of messages of a key that a signal or a cancel reads in a group. Beyond: a cancel
-/// ends only those that it has read, and either gets 400 `VALUE_TOO_LARGE` if it has found none.
+/// Maximum number of the queued jobs, of the descendants and of the dead jobs of a key that one
+/// cancel ends in a group. Beyond: 400 `VALUE_TOO_LARGE`, unless further cancels follow.
 pub const NOTIFY_READ_MAX: usize = 10_000;
-/// Size of the messages after which it reads no more of them. Beyond: as for [`NOTIFY_READ_MAX`].
+/// Size of their messages. Beyond: as for [`NOTIFY_READ_MAX`].
 pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
-/// Same as [`NOTIFY_READ_MAX`], for the messages of others that the role user passes. These stay,
-/// so a user could make apply read them again and again.
+/// Number of the jobs of others that apply passes in a key, beyond those that the leader has needed.
+/// These jobs stay, so a user could make apply read them again and again. Beyond: the search ends.
 pub const NOTIFY_PASSED_MAX: usize = 200;
-/// Same as [`NOTIFY_READ_MAX_BYTES`], for these messages.
+/// Size of their messages, in entries before version 15 of apply.
 pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
+/// Maximum number of the jobs of others that the leader passes in a key. Beyond: 400
+/// `VALUE_TOO_LARGE`.
+pub const NOTIFY_PASSES_MAX: u64 = 10_000;
+/// Size of a passed message that counts as a further one.
+pub const NOTIFY_PASS_BYTES: usize = 8 * KIB;
 /// Number of a key's latest attempts among which SHOW JOBS finds failures. It omits older ones.
 pub const JOBS_ATTEMPTS_MAX: usize = 1_000;
 /// Time for which a lease lasts after its last message was cancelled.

@@ -20,6 +20,19 @@ pub fn mark(
     }
 }
 
+/// Same as [`mark`] for a group's copy of a message, which may be older than the marked one.
+pub fn mark_copy(
+    batch: &mut Batch,
+    (topic, partition): (TopicId, PartitionId),
+    offset: Offset,
+) -> storage::Result<()> {
+    let (key, offset) = (last_owned(topic, partition), offset.to_be_bytes().to_vec());
+    if batch.get(&key)?.is_none_or(|last| last < offset) {
+        batch.put(key, offset);
+    }
+    Ok(())
+}
+
 /// Removes the mark of a partition unless it has a message of a user from `floor` on.
 pub fn forget_below(
     batch: &mut Batch,

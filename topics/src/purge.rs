@@ -8,8 +8,8 @@ use storage::{Batch, Read, Result, keys};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 
-use crate::groups::children::letters;
 pub use crate::groups::children::losses::purge as child;
+use crate::groups::dead::letter;
 pub use crate::groups::history::purge as delivery;
 use crate::groups::steps::stored::{Head, Stored, without_sender};
 use crate::groups::{erased, record};
@@ -30,7 +30,7 @@ pub fn message(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> R
         erased::forget(batch, at, (topic, &group, partition), offset)?;
     }
     if found.notes()?.origin.is_some() {
-        letters::remove(batch, keys::queues::dead_letter(topic, partition, offset))?;
+        letter::remove(batch, letter::place_of(key)?)?;
     }
     let empty = found.erased().encode(key);
     let mut tail = Tail::load(batch, topic, partition)?;
@@ -40,8 +40,8 @@ pub fn message(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> R
     Ok(())
 }
 
-/// Removes the copy that REDRIVE has stored under this key if it belongs to `user`.
-pub fn redriven(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> Result<()> {
+/// Removes a group's copy of a message under this key if it belongs to `user`.
+pub fn job_copy(batch: &mut Batch, at: ApplyContext, user: &str, key: &[u8]) -> Result<()> {
     let Some(stored) = batch.get(key)? else {
         return Ok(());
     };

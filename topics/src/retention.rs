@@ -1,10 +1,10 @@
 //! Removes old messages. This raises the floor of a partition, which is its first existing offset,
 //! and deletes all messages below it in one range.
 //!
-//! The leader finds the messages that are [`due`], and proposes to remove them. Apply only checks
-//! that neither the floor nor their size has changed meanwhile. The positions of groups stay as
-//! they are; a position below the floor moves up at the group's next claim, and the group counts
-//! the messages that it has missed (`groups/missed.rs`).
+//! The leader finds the messages that are [`due`], and proposes to remove them. Apply checks that
+//! neither the floor nor their size has changed meanwhile. A queue keeps copies of the messages that
+//! it has not finished (`groups/queue/copies.rs`). The position of another group moves up at its
+//! next claim, and the group counts the messages that it has missed (`groups/missed.rs`).
 
 use storage::keys;
 use storage::{Batch, Direction, Error, KeyRange, Read};
@@ -12,8 +12,9 @@ use types::Feature;
 use types::command::{ClearTopic, PartitionSize, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
-use crate::groups::queue::removal;
+use crate::groups::queue::{copies, removal};
 use crate::groups::steps::stored::clear as clear_steps;
+use crate::limits::{COPY_COST, COPY_COST_BYTES, RETENTION_LOOKAHEAD_MAX};
 use crate::{ApplyContext, Tail, chain, message, owners};
 
 /// The retention limits of a partition.
@@ -21,8 +22,8 @@ use crate::{ApplyContext, Tail, chain, message, owners};
 pub struct RetentionLimits {
     /// Messages from before this time are removed, in µs since 1970.
     pub oldest: Option<WallTimeUs>,
-    /// Maximum size of all messages in stored bytes. The oldest ones are removed until the rest
-    /// fits.
+    /// Maximum size of all messages and copies in stored bytes. The oldest messages are removed
+    /// until the rest fits, and then the oldest copies.
     pub max_bytes: Option<u64>,
 }
 
@@ -51,43 +52,67 @@ pub fn due(
             end: tail.next,
             bytes: tail.bytes,
         }),
+        copies_max_bytes: None,
     };
-    if tail.is_empty() {
-        return Ok(None);
-    }
-    for pair in read.scan(&range, Direction::Forward) {
+    let queues = copies::cursors(read, (topic, partition))?;
+    let max_bytes = limits.max_bytes.unwrap_or(u64::MAX);
+    let copy_bytes: u64 = queues.iter().map(|(_, cursor)| cursor.copy_bytes).sum();
+    // The size of the partition with its copies after the cut, and after all scanned messages.
+    let (mut total, mut scanned_total) = (tail.bytes + copy_bytes, tail.bytes + copy_bytes);
+    let (mut scanned_bytes, mut is_complete) = (0, true);
+    let messages = (!tail.is_empty()).then(|| read.scan(&range, Direction::Forward));
+    for (offset, pair) in (tail.earliest..).zip(messages.into_iter().flatten()) {
         if *scan_left == 0 {
+            is_complete = false;
             break;
         }
         *scan_left -= 1;
         let (key, stored) = pair?;
-        if key != keys::topics::message(topic, partition, cut.earliest) {
-            let what = format!("offset {} is missing at {key:02x?}", cut.earliest);
+        if key != keys::topics::message(topic, partition, offset) {
+            let what = format!("offset {offset} is missing at {key:02x?}");
             return Err(Error::Corrupt { what });
         }
-        let too_many = limits
-            .max_bytes
-            .is_some_and(|most| tail.bytes.saturating_sub(cut.bytes) > most);
         // Message times do not decrease within a partition, so all later messages are younger.
-        let too_old = match limits.oldest {
-            Some(oldest) if !too_many => message::decode(&key, &stored)?.wall_time < oldest,
-            Some(_) | None => false,
+        let is_due = match limits.oldest {
+            _ if tail.bytes.saturating_sub(scanned_bytes) > max_bytes => true,
+            Some(oldest) => message::decode(&key, &stored)?.wall_time < oldest,
+            None => false,
         };
-        if !too_many && !too_old {
+        if !is_due && (total <= max_bytes || offset - cut.earliest == RETENTION_LOOKAHEAD_MAX) {
             break;
         }
-        cut.earliest += 1;
-        cut.bytes += stored.len() as u64;
+        let bytes = stored.len() as u64;
+        let copies = copies::count_unfinished(read, (topic, partition), &queues, offset)?;
+        let copies = if message::is_erased(&stored) {
+            0
+        } else {
+            copies
+        };
+        scanned_bytes += bytes;
+        scanned_total = (scanned_total + copies * bytes).saturating_sub(bytes);
+        // Finished messages give way to the copies of unfinished ones.
+        if is_due || scanned_total < total {
+            let count = (offset + 1 - cut.earliest) as usize;
+            let blocks = (scanned_bytes - cut.bytes) as usize / COPY_COST_BYTES;
+            *scan_left = scan_left.saturating_sub(queues.len() * (count + blocks) * COPY_COST);
+            (cut.earliest, cut.bytes, total) = (offset + 1, scanned_bytes, scanned_total);
+        }
     }
-    Ok((cut.earliest > cut.from).then_some(cut))
+    let left = tail.bytes.saturating_sub(cut.bytes);
+    // The next round may remove further messages.
+    let room = max_bytes.saturating_sub(if is_complete { left } else { 0 });
+    cut.copies_max_bytes = (total - left > room).then_some(room);
+    Ok((cut.earliest > cut.from || cut.copies_max_bytes.is_some()).then_some(cut))
 }
 
 /// Removes all messages of a topic. New messages continue with the next offsets.
 pub fn clear(batch: &mut Batch, at: ApplyContext, command: &ClearTopic) -> storage::Result<()> {
     for partition in 0..command.partitions {
         let tail = Tail::load(batch, command.topic_id, partition)?;
-        raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
+        let place = (command.topic_id, partition);
+        raise_floor(batch, at, place, tail, (tail.next, 0))?;
         removal::clear(batch, at, command.topic_id, partition)?;
+        owners::forget_below(batch, place, tail.next)?;
     }
     clear_steps(batch, at, command.topic_id)
 }
@@ -102,6 +127,7 @@ pub fn retain(batch: &mut Batch, at: ApplyContext, command: &Retain) -> storage:
         from,
         bytes,
         seen,
+        copies_max_bytes,
     } = *command;
     let tail = Tail::load(batch, topic_id, partition)?;
     if let Some(seen) = seen.filter(|_| Feature::SeenSizes.is_in(at.apply_version)) {
@@ -117,9 +143,22 @@ pub fn retain(batch: &mut Batch, at: ApplyContext, command: &Retain) -> storage:
             return Ok(());
         }
     }
-    if tail.earliest == from {
-        let left = tail.bytes.saturating_sub(bytes);
-        raise_floor(batch, topic_id, partition, tail, earliest, left)?;
+    if tail.earliest != from {
+        return Ok(());
+    }
+    let (place, left) = ((topic_id, partition), tail.bytes.saturating_sub(bytes));
+    let keeps_copies = Feature::JobCopies.is_in(at.apply_version);
+    if keeps_copies {
+        let room = copies_max_bytes.unwrap_or(u64::MAX);
+        copies::keep_unfinished(batch, at, place, (earliest, room))?;
+    }
+    raise_floor(batch, at, place, tail, (earliest, left))?;
+    if let Some(max_bytes) = copies_max_bytes.filter(|_| keeps_copies) {
+        copies::limit(batch, at, place, max_bytes)?;
+    }
+    // A copy may be the message of a user.
+    if (copies::cursors(batch, place)?.iter()).all(|(_, cursor)| cursor.copies == 0) {
+        owners::forget_below(batch, place, earliest.clamp(tail.earliest, tail.next))?;
     }
     Ok(())
 }
@@ -128,11 +167,10 @@ pub fn retain(batch: &mut Batch, at: ApplyContext, command: &Retain) -> storage:
 /// remaining ones.
 fn raise_floor(
     batch: &mut Batch,
-    topic: TopicId,
-    partition: PartitionId,
+    at: ApplyContext,
+    (topic, partition): (TopicId, PartitionId),
     tail: Tail,
-    earliest: Offset,
-    bytes: u64,
+    (earliest, bytes): (Offset, u64),
 ) -> storage::Result<()> {
     let floor = earliest.min(tail.next);
     if floor <= tail.earliest {
@@ -144,8 +182,7 @@ fn raise_floor(
         keys::topics::message(topic, partition, tail.earliest),
         keys::topics::message(topic, partition, floor),
     ));
-    removal::forget_dead_letters(batch, topic, partition, tail.earliest..floor)?;
-    owners::forget_below(batch, (topic, partition), floor)?;
+    removal::forget_dead_letters(batch, at, (topic, partition), tail.earliest..floor)?;
     let tail = Tail {
         earliest: floor,
         bytes: if floor == tail.next { 0 } else { bytes },

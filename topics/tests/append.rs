@@ -256,6 +256,7 @@ fn the_chain_continues_after_retention_and_clear() {
         from: 0,
         bytes: 0,
         seen: None,
+        copies_max_bytes: None,
     };
     retention::retain(&mut cut, at(), &retain).unwrap();
     // Of the removed messages, only the last one still has a chain value.

@@ -111,14 +111,6 @@ pub const STAGED_PIECE_BYTES: usize = MIB;
 /// Size of the changes that a transaction keeps in the leader's memory between its statements.
 /// Beyond: they are written to disk, within `QUERY_DISK_MAX_BYTES`.
 pub const TRANSACTION_MEMORY_MAX_BYTES: usize = 4 * MIB;
-/// Memory that all transactions keep to count their signals and cancels; one user gets half of it.
-/// Beyond: each count applies the earlier commands about its key again.
-pub const FORECASTS_MAX_BYTES: usize = 512 * MIB;
-/// Time for which a transaction may apply its commands again to count its signals and cancels.
-/// Beyond: a count that needs more ignores them, and has a notice.
-pub const FORECAST_WORK_MAX_MS: u64 = 3_000;
-/// Each count gives this much of [`FORECAST_WORK_MAX_MS`] back.
-pub const FORECAST_WORK_PER_COUNT_MS: u64 = 3;
 /// Time for which the leader runs the steps of one background job before it continues with the next
 /// job.
 pub const JOB_TURN_MS: u64 = 200;

@@ -92,7 +92,8 @@ pub struct ConsumeRequest {
     /// Consumer group. Without it the server keeps no position for the reader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_id: Option<String>,
-    /// Start position, ignored if the group already has a position. Default: latest.
+    /// Start position, ignored if the group already has a position. Default: earliest with a
+    /// group, and else latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<StartPosition>,
     /// Largest number of messages to return. Default: 100.

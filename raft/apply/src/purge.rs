@@ -17,7 +17,7 @@ pub(super) fn run(
     for key in keys {
         match Kind::of(key) {
             Some(Kind::Message) => topics::purge::message(batch, at, user, key)?,
-            Some(Kind::Redriven) => topics::purge::redriven(batch, at, user, key)?,
+            Some(Kind::JobCopy) => topics::purge::job_copy(batch, at, user, key)?,
             Some(Kind::Step) => topics::purge::step(batch, at, user, key)?,
             Some(Kind::Child) => topics::purge::child(batch, at, user, key)?,
             Some(Kind::DeadLetter) => topics::purge::dead_letter(batch, user, key)?,

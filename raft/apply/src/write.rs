@@ -35,7 +35,12 @@ pub(super) fn run(
         if Kind::of(&range.start) == Some(Kind::Group) {
             topics::groups::forget_steps(batch, &range.start)?;
             topics::groups::forget_history(batch, &range.start)?;
-            topics::groups::review_children(batch, &range.start, "its group was dropped")?;
+            topics::groups::forget_children(batch, &range.start)?;
+        }
+        // The plan that drops a topic cannot name the jobs of its dead letters either.
+        if Kind::of(&range.start) == Some(Kind::DeadLetter) {
+            topics::groups::remove_letters(batch, context.peek(), range)?;
+            continue;
         }
         if Feature::ScheduledRanges.is_in(context.apply_version) {
             delete_due_times(batch, &range)?;

@@ -75,10 +75,9 @@ fn rule(kind: Kind) -> Option<Rule> {
         UserBytes => user_bytes::record,
         ByteLimit => user_bytes::limit,
         Meta | Node | NodeNonce | ChangeLog | Change | LastChange | Message | Tail | DeadLetter
-        | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue
-        | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Idempotency
-        | IdempotencyAge | Staged | Delivery | FileUse | FileMove | FileCopy | FileGarbage
-        | Child | Posting => {
+        | JobCopy | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue | QueueIndex
+        | Step | Cancel | MessageLimit | MessageCount | Idempotency | IdempotencyAge | Staged
+        | Delivery | FileUse | FileMove | FileCopy | FileGarbage | Child | Posting => {
             return None;
         }
     })

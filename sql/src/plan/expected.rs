@@ -59,7 +59,7 @@ impl Rule {
             // Plans take numbers at the same time, see `AdvanceSequence`.
             SequencePosition => Rule::Nothing,
             // Only apply writes these, mostly without a version. Commands read them again.
-            Meta | Change | LastChange | Message | Tail | DeadLetter | Redriven | Cursor
+            Meta | Change | LastChange | Message | Tail | DeadLetter | JobCopy | Cursor
             | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
             | IdempotencyAge | Staged | Delivery | FileUse | FileMove | FileCopy | FileGarbage
             | Child => Rule::Nothing,

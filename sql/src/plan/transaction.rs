@@ -94,8 +94,7 @@ pub struct Transaction {
 #[derive(Clone, Debug)]
 pub struct Mark {
     expectations: usize,
-    /// Number of the commands before this point.
-    pub commands: usize,
+    commands: usize,
     deferred: usize,
     reshaped: usize,
     check_times: Arc<CheckTimes>,

@@ -662,7 +662,7 @@ pub struct Consume {
     pub partition: Option<Given<PartitionId>>,
     /// GROUP: the name of the consumer group.
     pub group: Option<Given<String>>,
-    /// FROM. The default is LATEST. A parameter is an offset.
+    /// FROM. The default is EARLIEST with a group, and else LATEST. A parameter is an offset.
     pub from: Given<Position>,
     /// LIMIT: the maximum number of messages.
     pub limit: Given<u32>,

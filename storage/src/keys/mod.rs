@@ -40,7 +40,7 @@
 //! | Message | 30 | topic id, partition (u32), offset (u64) | see `topics::message` |
 //! | Tail | 31 | topic id, partition (u32) | earliest, next offset, bytes, two chains (u64 each) |
 //! | DeadLetter | 32 | topic id, partition (u32), offset (u64), part | see [`queues::Beside`] |
-//! | Redriven | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
+//! | JobCopy | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
 //! | MessageLimit | 34 | topic id, user or nothing | version, JSON |
 //! | MessageCount | 35 | topic id, user or nothing | see `topics::message_limits` |
 //! | Cron | 36 | topic id, name | version, JSON |
@@ -172,8 +172,8 @@ pub enum Kind {
     Tail = 31,
     /// Dead letters that REDRIVE has not returned.
     DeadLetter = 32,
-    /// Copies of the dead letters that were returned to a group, until it is done with them.
-    Redriven = 33,
+    /// Copies of the messages that retention has removed before a group was done with them.
+    JobCopy = 33,
     /// Limits on the messages that a user can create in a topic.
     MessageLimit = 34,
     /// The recent messages of users with such a limit.
@@ -281,7 +281,7 @@ impl Kind {
         Kind::Message,
         Kind::Tail,
         Kind::DeadLetter,
-        Kind::Redriven,
+        Kind::JobCopy,
         Kind::MessageLimit,
         Kind::MessageCount,
         Kind::Cron,
@@ -337,7 +337,7 @@ impl Kind {
             | Kind::Posting
             | Kind::Pending
             | Kind::Delivery => Family::Rows,
-            Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
+            Kind::Message | Kind::JobCopy | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,
         }
     }

@@ -25,6 +25,8 @@ pub enum Part {
     Share = 4,
     /// The number of one user's leased messages, by the same hash. See [`loads_prefix`].
     Load = 5,
+    /// The round of a user's or a tenant's next turn. See [`rounds_prefix`].
+    Round = 6,
 }
 
 /// The key of a group's options.
@@ -52,6 +54,11 @@ pub fn loads_prefix(topic: TopicId, group: &str) -> Vec<u8> {
     part_prefix(topic, group, PartitionId::MAX, Part::Load)
 }
 
+/// The prefix of the rounds of a group's users or tenants, which hold for all partitions.
+pub fn rounds_prefix(topic: TopicId, group: &str) -> Vec<u8> {
+    part_prefix(topic, group, PartitionId::MAX, Part::Round)
+}
+
 /// The key with this number after a prefix, such as a [`part_prefix`].
 pub fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
     [prefix, &number.to_be_bytes()].concat()
@@ -69,9 +76,9 @@ pub fn delay(
     numbered(&numbered(&prefix, at), offset)
 }
 
-/// The key of the copy of a dead letter that was returned to a group, at its original offset.
-pub fn redriven(topic: TopicId, group: &str, partition: PartitionId, offset: Offset) -> Vec<u8> {
-    let prefix = group_partition_prefix(Kind::Redriven, topic, group, partition);
+/// The key of a group's copy of a message that its topic may no longer have.
+pub fn job_copy(topic: TopicId, group: &str, partition: PartitionId, offset: Offset) -> Vec<u8> {
+    let prefix = group_partition_prefix(Kind::JobCopy, topic, group, partition);
     numbered(&prefix, offset)
 }
 
@@ -116,7 +123,7 @@ pub fn split_dead_letter(key: &[u8]) -> Result<(PartitionId, Offset), MalformedK
 }
 
 /// The kinds of keys that only groups with options have.
-const OF_GROUPS: [Kind; 3] = [Kind::Queue, Kind::QueueIndex, Kind::Redriven];
+const OF_GROUPS: [Kind; 3] = [Kind::Queue, Kind::QueueIndex, Kind::JobCopy];
 
 /// The prefixes of a group's keys in this file.
 pub fn group_prefixes(topic: TopicId, group: &str) -> [Vec<u8>; 3] {

@@ -9,6 +9,7 @@ use types::queue::DeadLetterMark;
 use super::state::State;
 use crate::Tail;
 use crate::groups::children::check as children;
+use crate::groups::dead::check::is_swept;
 use crate::message::decode;
 
 pub(super) fn message(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
@@ -43,6 +44,13 @@ pub(super) fn last_owned(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result
     let Some((topic, partition)) = place.ok().filter(is_mark) else {
         return Ok(());
     };
+    // The message may be that of a group's copy, which the group may have finished since.
+    let floor = Tail::load(state.read, topic, partition)?
+        .earliest
+        .to_be_bytes();
+    if stored.len() == floor.len() && *stored < floor[..] {
+        return Ok(());
+    }
     let key = [&keys::topics::partition_prefix(topic, partition), stored].concat();
     let message = state.read.get(&key)?;
     let message = message.ok_or_else(|| violation("the marked message does not exist"))?;
@@ -85,6 +93,9 @@ pub(super) fn tail(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
 }
 
 pub(super) fn dead_letter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    if is_swept(state, key)? {
+        return Ok(());
+    }
     if !keys::queues::split_mark(key).1.is_empty() {
         return children::beside(state, key, stored);
     }

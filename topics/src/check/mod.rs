@@ -51,7 +51,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         LeaseEnd => groups::lease_end,
         Queue => queues::queue,
         QueueIndex => queues::index_record,
-        Redriven => queues::redriven,
+        JobCopy => queues::job_copy,
         Step => steps::step,
         Cancel => steps::cancel,
         Child => children::record,

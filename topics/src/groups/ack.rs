@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use storage::{Batch, Read, keys};
+use types::Feature;
 use types::command::Ack;
 use types::ids::Offset;
 use types::limits;
@@ -15,14 +16,15 @@ use super::lease_id::LeaseId;
 use super::partition::GroupPartition;
 use super::queue::{self, options::options, repair};
 use super::record::{self, Cursor, Group, LeaseRecord};
+use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::{ApplyContext, Tail};
 
 /// Marks messages as done, either cumulatively up to an offset, or by lease.
 ///
-/// **Cumulative**: marks all messages that were delivered up to and including the offset. It skips
-/// messages in a live lease of another consumer, messages that another consumer has released, and
-/// messages that were granted but never reached a consumer.
+/// **Cumulative**: marks the consumer's messages up to and including the offset. These are the
+/// messages that it holds or has released. Without a name, they are only those of the lease that
+/// holds the offset, because the other leases may be those of other workers.
 /// If the group has never claimed messages of the partition, the acknowledgement sets its
 /// position there instead, but never moves it back. If the group does not exist, it is created.
 /// With `strict`, which transactions set, the offset itself must still be open, and no other
@@ -122,7 +124,7 @@ fn cumulative(
         )));
     }
     if upto >= cursor.committed {
-        mark_delivered(&mut work, command, upto)?;
+        mark_delivered(&mut work, at, command, upto)?;
     }
     Ok(work.finish()?)
 }
@@ -192,6 +194,7 @@ enum Effect {
 
 fn mark_delivered(
     work: &mut GroupPartition<'_>,
+    at: ApplyContext,
     command: &Ack,
     upto: Offset,
 ) -> Result<(), CommandFailure> {
@@ -206,8 +209,20 @@ fn mark_delivered(
             entry.insert(record.consumer_id == command.consumer_id);
         }
     }
-    let now = work.now();
+    let (now, consumer) = (work.now(), command.consumer_id.as_str());
+    let takes_own = Feature::OwnLeases.is_in(at.apply_version);
+    let holder = segments.last().and_then(|segment| segment.state.lease());
+    let is_foreign = |state: SegmentState| match state {
+        SegmentState::Done => false,
+        SegmentState::Ready { releaser, .. } => {
+            consumer.is_empty() || releaser == Releaser::ANYBODY
+        }
+        SegmentState::Leased { lease, .. } => {
+            is_own.get(&lease) != Some(&true) || (consumer.is_empty() && holder != Some(lease))
+        }
+    };
     let effect = |state| match state {
+        _ if takes_own && is_foreign(state) => Effect::Unchanged,
         SegmentState::Done => Effect::Done,
         SegmentState::Ready { deliveries: 0, .. } => Effect::Unchanged,
         SegmentState::Ready { releaser, .. } if releaser.allows(&command.consumer_id) => {

@@ -166,7 +166,8 @@ fn ensure_positions(
 }
 
 /// Grants messages of the requested partition. If none was requested, tries the partitions in
-/// round-robin order until one has messages to grant.
+/// round-robin order until one has messages to grant. A queue first tries the partition whose turn
+/// it is.
 fn grant_somewhere(
     batch: &mut Batch,
     at: ApplyContext,
@@ -191,7 +192,19 @@ fn grant_somewhere(
     let (last, first): (Vec<_>, Vec<_>) = positions
         .into_iter()
         .partition(|(partition, _)| *partition < first_partition);
-    for (partition, position) in first.into_iter().chain(last) {
+    let mut positions = Vec::from_iter(first.into_iter().chain(last));
+    if Feature::SharedTurns.is_in(at.apply_version)
+        && let Some(options) = queue::repair::indexed_options(batch, topic_id, &command.group)?
+        && options.pause_end(at.wall_time).is_none()
+    {
+        let work = (&positions[..], queue::claim::tended_max(command));
+        let chosen = queue::turns::choose(batch, at, (command, &options), work)?;
+        let Some(first) = positions.iter().position(|(of, _)| Some(*of) == chosen) else {
+            return Ok(None);
+        };
+        positions.rotate_left(first);
+    }
+    for (partition, position) in positions {
         let found = demand::of_partition(
             batch,
             topic_id,

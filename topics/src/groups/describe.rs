@@ -44,8 +44,12 @@ pub struct GroupReport {
     pub dead_lettered: u64,
     /// The part of [`GroupPosition::dropped`] that the group has stored.
     pub dropped: u64,
-    /// Number of open messages that REDRIVE has returned.
-    pub redriven: u64,
+    /// Number of the unfinished messages of which the group has a copy.
+    pub copies: u64,
+    /// Number of those that its index has yet to reach.
+    copies_ahead: u64,
+    /// See [`Cursor::copies_end`].
+    copies_end: Offset,
     /// For a group with options, a lease time before which none of its delays ends.
     pub first_delay: Option<LeaseTimeMs>,
 }
@@ -56,14 +60,14 @@ impl GroupPosition {
         let fresh = tail.next.saturating_sub(self.next.max(tail.earliest));
         let kept = tail.next.saturating_sub(self.committed.max(tail.earliest));
         // Some messages in flight may have been removed by retention. Do not count them.
-        (self.in_flight + fresh).min(kept + self.report.redriven)
+        (self.in_flight + self.report.copies_ahead + fresh).min(kept + self.report.copies)
     }
 
     /// Returns the number of messages that were given up without a dead-letter topic, or removed
     /// before they were done.
     pub fn dropped(&self, read: &dyn Read, tail: Tail) -> storage::Result<u64> {
         let place = (self.topic_id, self.group.as_str(), self.partition);
-        let window = self.committed..self.next;
+        let window = self.committed..self.next.max(self.report.copies_end);
         Ok(self.report.dropped + missed::uncounted(read, place, window, tail.earliest, false)?)
     }
 
@@ -167,7 +171,9 @@ fn described(
             redelivered: cursor.redelivered,
             dead_lettered: cursor.dead_lettered,
             dropped: cursor.dropped,
-            redriven: cursor.queue.map_or(0, |summary| summary.redriven),
+            copies: cursor.queue.map_or(0, |summary| summary.copies) + cursor.copies_ahead(),
+            copies_ahead: cursor.copies_ahead(),
+            copies_end: cursor.copies_end,
             first_delay: cursor
                 .queue
                 .filter(|summary| summary.delayed > 0)

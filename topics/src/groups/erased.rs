@@ -6,6 +6,7 @@ use storage::{Batch, Read, Result};
 use types::command::Release;
 use types::ids::{Offset, TopicId};
 
+use super::dead::letter;
 use super::lease_id::LeaseId;
 use super::partition::GroupPartition;
 use super::queue::index::{Index, LetGo};
@@ -35,9 +36,18 @@ pub fn forget(batch: &mut Batch, at: ApplyContext, place: Place<'_>, offset: Off
     let Some(mut cursor) = record::load::<Cursor>(batch, &key)? else {
         return Ok(());
     };
+    letter::end(batch, place, offset)?;
     if (cursor.next..cursor.kept_end).contains(&offset) {
         kept::forget(batch, place, &mut cursor, offset..offset + 1)?;
         record::store(batch, key.clone(), &cursor);
+    }
+    if offset >= cursor.next
+        && cursor.copies_ahead() > 0
+        && let Some(options) = indexed_options(batch, topic, group)?
+    {
+        let mut index = Index::open(batch, at, place, &options)?;
+        index.forget_copy(offset)?;
+        index.finish()?;
     }
     if !(cursor.committed..cursor.next).contains(&offset) {
         return Ok(());

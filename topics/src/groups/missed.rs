@@ -15,8 +15,8 @@ use super::segment::Segment;
 use crate::{ApplyContext, Tail};
 
 /// Returns the number of messages below the floor that are neither done nor in the index of a
-/// queue. `window` has the cursor's `committed` and `next`. Readers do not count leased messages,
-/// because their workers can still acknowledge them.
+/// queue. `window` goes from the cursor's `committed` to its `next` or its `copies_end`, whichever is
+/// later. Readers do not count leased messages, because their workers can still acknowledge them.
 pub fn uncounted(
     read: &dyn Read,
     (topic, group, partition): Place<'_>,
@@ -52,7 +52,8 @@ pub fn count_before_reset(
         && let Some(mut cursor) = record::load::<Cursor>(batch, &key)?
     {
         let floor = Tail::load(batch, topic, partition)?.earliest;
-        cursor.dropped += uncounted(batch, place, cursor.committed..cursor.next, floor, true)?;
+        let window = cursor.committed..cursor.next.max(cursor.copies_end);
+        cursor.dropped += uncounted(batch, place, window, floor, true)?;
         record::store(batch, key, &cursor);
     }
     Ok(())

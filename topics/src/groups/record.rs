@@ -41,6 +41,9 @@ pub struct Group {
     /// The `max_in_flight_per_user` by which users have lost their turns.
     #[prost(uint64, optional, tag = "9")]
     pub user_cap: Option<u64>,
+    /// For a group with turns in several partitions, the current round of each stored priority.
+    #[prost(uint64, repeated, tag = "10")]
+    pub rounds: Vec<u64>,
 }
 
 /// Deliveries that count towards `max_per_second`.
@@ -96,6 +99,16 @@ pub struct Cursor {
     /// The offsets from `next` to before this one may have steps, which a reset has kept.
     #[prost(uint64, tag = "12")]
     pub kept_end: Offset,
+    /// Number of the group's copies of messages, including those from `next` on. It is 0 until an
+    /// entry of version 15 of apply has opened the index.
+    #[prost(uint64, tag = "13")]
+    pub copies: u64,
+    /// Their size, in bytes.
+    #[prost(uint64, tag = "14")]
+    pub copy_bytes: u64,
+    /// The group is done with the offsets from `next` to before this one that have no copy.
+    #[prost(uint64, tag = "15")]
+    pub copies_end: Offset,
 }
 
 impl Cursor {
@@ -110,6 +123,11 @@ impl Cursor {
             queue: self.queue.map(|_| Summary::default()),
             ..*self
         }
+    }
+
+    /// Returns the number of the copies that the index has yet to reach.
+    pub fn copies_ahead(&self) -> u64 {
+        (self.copies).saturating_sub(self.queue.map_or(0, |summary| summary.copies))
     }
 
     /// Returns the number of fresh offsets that a group without options can still be granted.
@@ -164,7 +182,7 @@ pub struct LeaseRecord {
     /// The partition of the lease's offsets.
     #[prost(uint32, tag = "1")]
     pub partition: PartitionId,
-    /// Name of the consumer. All consumers without a name count as one.
+    /// Name of the consumer, or empty.
     #[prost(string, tag = "2")]
     pub consumer_id: String,
     /// Lease time at which the lease expires.
@@ -281,6 +299,15 @@ mod tests {
             ..Cursor::default()
         };
         assert_eq!(hex(&with_steps), "5801");
+        let with_copies = Cursor {
+            copies: 1,
+            copy_bytes: 2,
+            copies_end: 3,
+            ..Cursor::default()
+        };
+        assert_eq!(hex(&with_copies), "680170027803");
+        let rounds = vec![1];
+        assert!(hex(&Group { rounds, ..used }).ends_with("2804520101"));
         let segment = SegmentRecord {
             releaser: 0,
             end: 9,

@@ -11,7 +11,8 @@ use crate::ApplyContext;
 pub struct Releaser(pub u64);
 
 impl Releaser {
-    /// Every consumer can acknowledge the offsets, as those of an expired lease.
+    /// Nobody knows who had the offsets. Before version 15 of apply, any consumer can acknowledge
+    /// them.
     pub const ANYBODY: Releaser = Releaser(0);
     /// The server has released the offsets. They must be delivered again.
     const SERVER: Releaser = Releaser(2);

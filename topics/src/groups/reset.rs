@@ -11,6 +11,7 @@ use types::limits;
 use types::outcome::CommandResult;
 
 use super::children::revival;
+use super::dead::adoption;
 use super::failure::{CommandFailure, into_result, invalid};
 use super::queue::{self, index::Index, options::options};
 use super::record::{self, Cursor, Group};
@@ -22,8 +23,8 @@ use crate::ApplyContext;
 use crate::limits::TEND_MAX;
 
 /// Sets a group's position in one partition or in all, forwards or backwards, and cancels the
-/// leases there. Unfinished messages from the position on keep their steps and cancels. If the
-/// group does not exist, it is created, and its first consumer starts at the new position.
+/// leases there. Dead jobs, and unfinished ones from the position on, keep their steps and cancels.
+/// If the group does not exist, it is created; only the leaders of earlier releases ask for that.
 ///
 /// # Refusals
 /// `OFFSET_OUT_OF_RANGE` for an offset outside of a partition. `NOT_FOUND` if the topic does not
@@ -82,25 +83,35 @@ fn run(
         }
         missed::count_before_reset(batch, at, (topic_id, &command.group, *partition))?;
     }
-    match (is_queue, partition) {
-        (true, _) => {
-            for (partition, _) in &targets {
+    let options = options(batch, topic_id, &command.group)?;
+    let keeps_dead_jobs = Feature::DeadJobs.is_in(at.apply_version);
+    match (options.as_ref().filter(|_| is_queue), partition) {
+        (Some(options), _) => {
+            if keeps_dead_jobs {
+                adoption::finish(batch, at)?;
+            }
+            for (partition, offset) in &mut targets {
                 let place = (topic_id, command.group.as_str(), *partition);
+                if Feature::JobCopies.is_in(at.apply_version) {
+                    let mut index = Index::open(batch, at, place, options)?;
+                    *offset = index.skip_copies(to, *offset)?;
+                    index.finish()?;
+                }
                 queue::removal::forget_all(batch, at, place, "the group was reset")?;
             }
         }
-        (false, None) => cancel_all_leases(batch, command),
-        (false, Some(one)) => cancel_leases(batch, command, one)?,
+        (None, None) => cancel_all_leases(batch, command),
+        (None, Some(one)) => cancel_leases(batch, command, one)?,
     }
-    let options = options(batch, topic_id, &command.group)?;
     let take = |options| {
         queue::dead_letters::take_steps(batch, at, (topic_id, &command.group), options, &targets)
     };
-    let children = options.as_ref().map(take).transpose()?.unwrap_or_default();
+    let children = options.as_ref().filter(|_| !keeps_dead_jobs).map(take);
+    let children = children.transpose()?.unwrap_or_default();
     for &(partition, offset) in &targets {
         let has_kept = set(batch, at, command, partition, offset)?;
         // Signals and cancels reach only the messages in the index.
-        if let Some(options) = options.as_ref().filter(|_| has_kept) {
+        if let Some(options) = options.as_ref().filter(|_| has_kept || keeps_dead_jobs) {
             let mut index = Index::open(batch, at, (topic_id, &command.group, partition), options)?;
             index.tend(TEND_MAX.div_ceil(targets.len()))?;
             index.finish()?;

@@ -162,6 +162,7 @@ impl Driver {
             from: from.unwrap_or(tail.earliest),
             bytes: gone.map(|message| message.raw().len() as u64).sum(),
             seen: None,
+            copies_max_bytes: None,
         };
         self.apply(|batch, at| retention::retain(batch, at, &command).map(Ok))
             .unwrap();

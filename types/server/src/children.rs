@@ -72,7 +72,7 @@ pub struct Child {
     /// The child's message. None if the parent was cancelled before it could be appended.
     #[prost(message, optional, tag = "1")]
     pub job: Option<JobPlace>,
-    /// The state. Only the return of its dead letter changes an outcome.
+    /// The state. It follows the child until that is done.
     #[prost(enumeration = "ChildState", tag = "2")]
     pub state: i32,
     /// The result as JSON if the child is done, and else the reason of its end, or empty.
@@ -81,7 +81,7 @@ pub struct Child {
     /// Lease time of its end.
     #[prost(uint64, tag = "4")]
     pub ended_at: LeaseTimeMs,
-    /// Its dead letter, if it has failed. Entries before version 14 of apply store none.
+    /// Its dead letter, if it has failed in an entry of version 14 of apply.
     #[prost(message, optional, tag = "5")]
     pub letter: Option<DeadLetterPlace>,
 }

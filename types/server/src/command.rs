@@ -23,7 +23,7 @@ pub use self::groups::{
 pub use self::purge::Purge;
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
-pub use self::steps::{Awaited, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
+pub use self::steps::{Awaited, Counted, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
 pub use self::user_bytes::{CountBytes, UseBytes};
 use crate::Feature;
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};

@@ -247,4 +247,15 @@ features! {
     ScheduledWriters = 15,
     /// DISABLE TRIGGER ALL suspends the foreign keys of a table.
     SuspendedKeys = 15,
+    /// A dead job stays in its group with its steps, and a child's outcome follows the child until
+    /// it is done. Earlier, the mark of the dead letter has the steps.
+    DeadJobs = 15,
+    /// Retention leaves a queue a copy of each message that it has not finished.
+    JobCopies = 15,
+    /// `Notify` reaches all its jobs or is refused, and obeys its fields from `passes` on.
+    WholeCancels = 15,
+    /// A cumulative `Ack` covers no lease of another worker.
+    OwnLeases = 15,
+    /// A claim compares the priorities and the turns of a queue's partitions.
+    SharedTurns = 15,
 }

@@ -194,15 +194,32 @@ pub struct DeadLetterMark {
     /// The group that failed.
     #[prost(string, tag = "2")]
     pub group: String,
-    /// Size of the message and its steps, in bytes.
+    /// Size of the message and of `steps`, in bytes.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
-    /// The steps, waits and unused signals that the message had.
+    /// The steps, waits and unused signals of the message, if the mark has no `job`.
     #[prost(message, repeated, tag = "4")]
     pub steps: Vec<Step>,
     /// The number of its last delivery in the history of the group, or 0.
     #[prost(uint64, tag = "5")]
     pub delivery: u64,
+    /// The job, which keeps its steps. Entries before version 15 of apply store none.
+    #[prost(message, optional, tag = "6")]
+    pub job: Option<DeadJob>,
+}
+
+/// The job of a [`DeadLetterMark`] in its group.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DeadJob {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The offset.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The key by which a cancel finds the letter. Empty if the job has no key and no parent.
+    #[prost(bytes = "vec", tag = "3")]
+    pub listed: Vec<u8>,
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub struct Step {
     /// The child, if the step has spawned one.
     #[prost(message, optional, boxed, tag = "10")]
     pub child: Option<Box<Child>>,
-    /// Names of the steps whose children an unfinished wait is for.
+    /// Names of the steps whose children a wait is for, unless it has their outcomes.
     #[prost(string, repeated, tag = "11")]
     pub children: Vec<String>,
 }

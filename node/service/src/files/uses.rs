@@ -14,7 +14,7 @@ use types::value::DataType;
 use crate::limits::{FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 
 /// The kinds of records that can use a file, in ascending order. A dead letter is a message.
-pub(super) const HOLDERS: [Kind; 3] = [Kind::Row, Kind::Message, Kind::Redriven];
+pub(super) const HOLDERS: [Kind; 3] = [Kind::Row, Kind::Message, Kind::JobCopy];
 
 /// The definitions that decide which cells can still be read.
 pub(super) struct Tables {

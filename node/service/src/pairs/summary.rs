@@ -96,7 +96,7 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
             return Some((kind, partition, content(&key, stored).into_bytes()));
         }
         // The checker and the consumers cover these.
-        Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | Redriven | Cursor
+        Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | JobCopy | Cursor
         | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
         | IdempotencyAge | Staged | BulkAudit | UserBytes | Delivery | FileUse | FileMove
         | FileCopy | FileGarbage | Child => {

@@ -253,7 +253,6 @@ impl SqlService {
                     .into());
             }
         }
-        self.check_exact_counts(&statements, request)?;
         let reads = request.parts.is_empty() && statements.iter().all(Statement::is_read);
         // Another node forwards a read only together with writes, and then the read must see the
         // leader's state.

@@ -189,6 +189,10 @@ impl SystemFacts for ClusterFacts {
         }
     }
 
+    fn has_job(&self, read: &dyn Read, mark: &[u8]) -> storage::Result<bool> {
+        topics::groups::has_job(read, mark)
+    }
+
     fn started_at(&self) -> WallTimeUs {
         self.started_at
     }

@@ -74,7 +74,7 @@ use crate::auth::access::Accounts;
 use crate::capacity::memory::{Pool, Responses};
 use crate::files::Buckets;
 use crate::jobs::JobService;
-use crate::limits::{CONVERSIONS_MAX, FORECASTS_MAX_BYTES, LONG_TEXTS_MAX, RESULTS_MAX_BYTES};
+use crate::limits::{CONVERSIONS_MAX, LONG_TEXTS_MAX, RESULTS_MAX_BYTES};
 use crate::requests::call::Caller;
 use crate::requests::counters::Metrics;
 use crate::state::consensus::{Consensus, View};
@@ -119,8 +119,6 @@ pub struct SqlService {
     activity: Activity,
     connections: connections::OwnConnections,
     open: OpenTransactions,
-    /// The memory for the batches that [`forecast`] keeps.
-    forecasts: Shares,
     spills: Spills,
     stored_answers: stored_answers::StoredAnswers,
     locks: Locks,
@@ -170,7 +168,6 @@ impl SqlService {
             activity,
             connections: connections::OwnConnections::new(),
             open: OpenTransactions::new(locks.clone(), spills.clone(), roles.clone()),
-            forecasts: Shares::new(FORECASTS_MAX_BYTES),
             spills,
             sessions: LockSessions::new(consensus.clone(), locks.clone(), roles),
             locks,

@@ -9,7 +9,7 @@ use sql::statement::ShowCancelled;
 use sql::{Answer, Plan, Statement, Transaction};
 use storage::keys::steps::last_cancel;
 use topics::groups;
-use types::command::{APPLY_VERSION, Command, CommandKind};
+use types::command::{Command, CommandKind};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::value::Value;
@@ -18,9 +18,8 @@ use wire::results::ResultSet;
 
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
-use super::forecast::{Forecast, Question, Worker};
 use super::values::render;
-use super::{BoundStatement, SqlService, step_rows};
+use super::{SqlService, forecast, step_rows};
 use crate::requests::call::CallFailure;
 use crate::state::consensus::View;
 
@@ -70,52 +69,65 @@ pub(super) async fn show_cancelled(
     }
 }
 
-/// Gives a planned SIGNAL or CANCEL the count that it would have if it committed now, after the
-/// statements in `earlier`. If it reaches nothing, there is nothing to commit, except in a
-/// transaction.
+/// The way in which a SIGNAL or CANCEL is committed.
+#[derive(Clone, Copy)]
+pub(super) enum Committed<'a> {
+    /// On its own. The earlier commits of the statement have ended this number of jobs.
+    Alone(u64),
+    /// In this request, after these statements. Apply then returns its count.
+    With(&'a Transaction),
+    /// After its client has got the count, or never.
+    Later(&'a Transaction),
+}
+
+/// Gives a planned SIGNAL or CANCEL the count that it would have if it committed now, and tells its
+/// command what the leader has found.
 pub(super) async fn count_reached(
     cx: &RequestContext<'_>,
     at: usize,
     evaluated: &mut Evaluated,
-    in_transaction: bool,
-    (forecast, earlier): (&mut Forecast, Option<&Transaction>),
+    committed: Committed<'_>,
 ) -> Result<()> {
-    let commands = &evaluated.plan.commands;
-    let notify = commands.iter().find_map(|command| match &command.kind {
-        Some(CommandKind::Notify(notify)) => Some(notify.clone()),
+    let plan = &mut evaluated.plan;
+    let notify = plan.commands.iter_mut().find_map(|of| match &mut of.kind {
+        Some(CommandKind::Notify(notify)) => Some(notify),
         _ => None,
     });
     let Some(notify) = notify else {
         return Ok(());
     };
-    let (service, user) = (cx.service, &cx.caller()?.user);
-    let (consensus, role) = (&service.consensus, service.accounts.role(user));
-    let version = consensus.raft().common_apply_version();
-    let question = Question {
-        notify,
-        is_exact: cx.statements[at].counts_exactly(cx.params(at))?,
-        view: service.planning.counted(consensus.local_view()),
-        apply_version: version.unwrap_or(APPLY_VERSION),
-        now: consensus.raft().now(),
+    let consensus = &cx.service.consensus;
+    let view = cx.service.planning.counted(consensus.local_view());
+    let earlier = match committed {
+        Committed::Later(earlier) => Some(earlier),
+        Committed::Alone(_) | Committed::With(_) => None,
     };
-    let worker = Worker {
-        threads: &service.threads,
-        consensus,
-        user,
-        deadline: cx.call.deadline.at(),
-        memory: service.forecasts.of(user, role),
-    };
-    let count = forecast.count(&worker, question, earlier).await?;
-    if count.messages == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
-        evaluated.plan = Plan::nothing(Answer::done(""));
+    let mut reach = forecast::reach(cx, &view, notify, earlier).await?;
+    // The transaction's own messages come behind all others, where apply may not look by itself.
+    if let (Committed::With(earlier), true) = (committed, reach.is_crowded) {
+        reach = forecast::reach(cx, &view, notify, Some(earlier)).await?;
     }
-    evaluated.result = rendered(cx, at, vec![step_rows::of_count(count.messages)], cx.room)?;
-    if count.is_estimate {
-        let notice = "this number ignores the earlier statements of the transaction, because it has \
-                      reached the limit on the work for counts; add WITH (exact = true), or use \
-                      shorter transactions";
-        evaluated.result.notices.push(notice.to_owned());
+    notify.passes = reach.passes;
+    let mut count = reach.count();
+    match committed {
+        Committed::Alone(ended) => {
+            (notify.earlier, notify.is_part) = (ended, !reach.is_whole);
+            (count, plan.continues) = (ended + count, !reach.is_whole);
+            if count == 0 && reach.is_whole && !plan.commands.iter().any(Command::is_audit) {
+                *plan = Plan::nothing(Answer::done(""));
+            }
+        }
+        Committed::With(_) => {}
+        Committed::Later(_) if !reach.is_whole => return Err(groups::too_many_jobs()),
+        // The statement leaves later jobs alone.
+        Committed::Later(earlier) if count == 0 && !earlier.is_serializable() => {
+            (plan.commands).retain(|of| !matches!(of.kind, Some(CommandKind::Notify(_))));
+        }
+        Committed::Later(_) => {
+            notify.counted = Some(consensus.stored(reach.counted(&*view.state, notify))?);
+        }
     }
+    evaluated.result = rendered(cx, at, vec![step_rows::of_count(count)], cx.room)?;
     Ok(())
 }
 
@@ -171,25 +183,7 @@ impl SqlService {
             _ if of.runs_alone() || of.notifies() => Feature::Steps.version(),
             _ => 0,
         };
-        self.check_version(statements.iter().map(needs).max().unwrap_or(0))
-    }
-
-    /// Refuses the option `exact` while a retry would not get the stored number.
-    pub(super) fn check_exact_counts(
-        &self,
-        statements: &[Statement],
-        request: &BoundStatement,
-    ) -> Result<(), CallFailure> {
-        for (at, statement) in statements.iter().enumerate() {
-            // The statement reports an invalid value when it runs.
-            if statement.counts_exactly(request.params_of(at)) == Ok(true) {
-                return self.check_version(Feature::StoredCounts.version());
-            }
-        }
-        Ok(())
-    }
-
-    fn check_version(&self, needs: u32) -> Result<(), CallFailure> {
+        let needs = statements.iter().map(needs).max().unwrap_or(0);
         if needs > 0
             && let Some(have) = self.consensus.raft().common_apply_version()
             && have < needs

@@ -2,6 +2,7 @@
 
 mod attempt;
 mod background;
+mod cancel_parts;
 pub(super) mod changes;
 pub(super) mod contention;
 mod escalation;
@@ -28,6 +29,7 @@ use types::outcome::{AppendedRange, CommandResult};
 use types::{Error, ErrorCode, Feature, Result};
 use wire::results::{MessageRange, Receipt, ResultSet};
 
+use self::cancel_parts::Cancelled;
 use self::changes::UnitChanges;
 use self::escalation::Escalation;
 use self::large::Need;
@@ -36,7 +38,8 @@ use super::context::{RequestContext, StatementResult};
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
-use super::{SqlService, steps, timeouts};
+use super::steps::{self, Committed};
+use super::{SqlService, timeouts};
 use crate::limits::REPLAN_MAX;
 use crate::requests::call::{CallFailure, json_bytes};
 use crate::state::consensus::View;
@@ -69,6 +72,11 @@ impl Unit<'_> {
 
     fn is_cancel(&self) -> bool {
         matches!(self.statements, [Statement::Notify(notify)] if notify.signal.is_none())
+    }
+
+    /// Returns true for a SIGNAL or CANCEL outside of a transaction, also in EXECUTE AS USER.
+    fn is_lone_notify(&self) -> bool {
+        !self.transaction && self.statements.iter().any(Statement::notifies)
     }
 
     /// Returns true if the unit is a transaction that may drop a source of a topic.
@@ -105,7 +113,7 @@ pub(super) struct Planned {
     audits: Vec<Command>,
     /// The background job that must end before the results can be returned.
     job: Option<JobId>,
-    /// True if the commands only prepare the unit, which must be planned again after `job`.
+    /// True if the unit must be planned again after the commands, and after `job` if there is one.
     continues: bool,
     /// The background job that must end before the unit can be planned.
     pub waits_for: Option<JobId>,
@@ -209,6 +217,7 @@ pub(super) struct Committer<'c, 'a> {
     escalation: Escalation,
     /// True after [`Need::Job`].
     wants_job: bool,
+    cancelled: Cancelled,
 }
 
 impl<'c, 'a> Committer<'c, 'a> {
@@ -221,6 +230,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             conflicts: 0,
             escalation: Escalation::default(),
             wants_job: false,
+            cancelled: Cancelled::default(),
         }
     }
 
@@ -256,7 +266,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         }
         let service = self.cx.service;
         let mut turn = None;
-        (self.conflicts, self.wants_job) = (0, false);
+        (self.conflicts, self.wants_job, self.cancelled) = (0, false, Cancelled::default());
         // After a wrong prediction, a writer keeps its turn until it commits, so it cannot starve.
         let mut may_predict = !unit.serializable;
         loop {
@@ -266,7 +276,9 @@ impl<'c, 'a> Committer<'c, 'a> {
                     self.write_locks = None;
                     return Ok(results);
                 }
-                Err(Stop::Failed(at, failure)) => return Err((at, failure)),
+                Err(Stop::Failed(at, failure)) => {
+                    return Err((at, self.cancelled.explain(failure)));
+                }
                 Err(Stop::Outdated) => continue,
                 Err(Stop::Contended { key }) => key,
                 Err(Stop::Conflict { key }) => {
@@ -446,11 +458,12 @@ impl<'c, 'a> Committer<'c, 'a> {
                     }
                 };
             } else if statement.notifies() {
-                // A unit that commits needs no forecast, because apply returns its counts.
-                let earlier = (!unit.commits).then_some(&changes.transaction);
-                let earlier = (&mut **changes.forecast.get_or_insert_default(), earlier);
-                let count =
-                    steps::count_reached(self.cx, at, &mut evaluated, unit.transaction, earlier);
+                let committed = match (unit.transaction, unit.commits) {
+                    (false, _) => Committed::Alone(self.cancelled.jobs),
+                    (true, true) => Committed::With(&changes.transaction),
+                    (true, false) => Committed::Later(&changes.transaction),
+                };
+                let count = steps::count_reached(self.cx, at, &mut evaluated, committed);
                 Box::pin(count).await.map_err(at_this)?;
             }
             let Evaluated { plan, result } = evaluated;
@@ -540,6 +553,9 @@ impl<'c, 'a> Committer<'c, 'a> {
         // A retry of the request must not find the results of a part of it.
         let results = (!planned.continues).then_some(&planned.results);
         let mut idempotency = results.and_then(|results| self.idempotency(results, last));
+        if planned.continues && planned.job.is_none() {
+            idempotency = self.idempotency_of_part(last);
+        }
         if planned.job.is_some() {
             let deadline = self.cx.service.jobs.by_wall_clock(&self.cx.call.deadline);
             if sql::attach_request(&mut commands, idempotency.as_ref(), deadline)? {

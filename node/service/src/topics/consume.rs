@@ -197,7 +197,7 @@ impl TopicService {
             topic: request.topic_id.clone(),
             group: group.clone(),
             partition: request.partition_id,
-            start: start(request.start.as_ref())?,
+            start: start(request.start.as_ref().or(Some(&StartPosition::Earliest)))?,
             consumer_id,
             limit: limit(request.limit)?,
             lease_ms: lease_ms(request.lease_seconds)?,

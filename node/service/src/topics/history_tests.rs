@@ -256,6 +256,7 @@ fn each_end_of_an_attempt_has_its_outcome() {
         "1 1 w failed",
         "1 2 w dead_letter",
         "2 1 w cancelled",
+        "1 - - cancelled",
         "3 - - cancelled",
         "4 1 w dropped",
         "5 1 w -",

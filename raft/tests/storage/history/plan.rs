@@ -583,6 +583,7 @@ fn retain(
         from: ends.start + u64::from(late),
         bytes: gone.map(|message| message.raw().len() as u64).sum(),
         seen: None,
+        copies_max_bytes: None,
     }
 }
 

@@ -98,6 +98,11 @@ pub trait SystemFacts: Send + Sync {
         Ok(String::new())
     }
 
+    /// Returns false if the job of the dead letter with this mark has ended with its group.
+    fn has_job(&self, _read: &dyn Read, _mark: &[u8]) -> storage::Result<bool> {
+        Ok(true)
+    }
+
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
 

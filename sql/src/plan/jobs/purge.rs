@@ -54,7 +54,7 @@ enum Erasure {
 fn erasure(kind: Kind) -> Option<Erasure> {
     use Kind::*;
     match kind {
-        Message | Redriven | Change | Idempotency | Delivery | Child => Some(Erasure::ByApply),
+        Message | JobCopy | Change | Idempotency | Delivery | Child => Some(Erasure::ByApply),
         // Steps can outlive their message, and have the signals of other users than its author.
         Step | DeadLetter => Some(Erasure::ByApply),
         Schedule => Some(Erasure::Schedule),

@@ -109,15 +109,7 @@ impl RowWriter<'_> {
         let _utc = TimeZone::UTC.enter();
         let parts = exprs.iter().map(|expr| expr.eval_row(values));
         let parts = parts.collect::<types::Result<Vec<_>>>()?;
-        let text = |part: &Value| match part.is_null() {
-            true => String::new(),
-            false => to_text(part),
-        };
-        let key = match &parts[..] {
-            [only] => text(only),
-            all if all.iter().all(Value::is_null) => String::new(),
-            several => joined_key(several.iter().map(text)),
-        };
+        let key = key_of(&parts);
         check_message_key(&key)?;
         Ok(Some(key))
     }
@@ -139,7 +131,8 @@ impl RowWriter<'_> {
             return DEFAULT_PRIORITY;
         };
         let _utc = TimeZone::UTC.enter();
-        expr.eval_row(values).map_or(DEFAULT_PRIORITY, priority_of)
+        let priority = expr.eval_row(values).and_then(priority_of);
+        priority.unwrap_or(DEFAULT_PRIORITY)
     }
 
     /// Returns the event with the messages of the routes at these positions, whatever their WHERE
@@ -262,6 +255,19 @@ impl RowWriter<'_> {
     }
 }
 
+/// Returns the message key for the values of a KEY. It is empty if all are NULL.
+pub(super) fn key_of(parts: &[Value]) -> String {
+    let text = |part: &Value| match part.is_null() {
+        true => String::new(),
+        false => to_text(part),
+    };
+    match parts {
+        [only] => text(only),
+        all if all.iter().all(Value::is_null) => String::new(),
+        several => joined_key(several.iter().map(text)),
+    }
+}
+
 /// Returns the text of a tenant, which is empty for NULL.
 ///
 /// # Errors
@@ -272,16 +278,25 @@ pub(super) fn tenant_of(value: &Value) -> types::Result<String> {
     check_length("tenant", &text).map(|()| text)
 }
 
-/// Returns the stored form of the nearest priority. A value that is no number gets the default.
-pub(super) fn priority_of(value: Value) -> u32 {
-    let Ok(Value::Double(number)) = cast(value, DataType::Double) else {
-        return DEFAULT_PRIORITY;
+/// Returns the stored form of the nearest priority, or of the default for NULL.
+///
+/// # Errors
+/// `INVALID_INPUT` for a value that is no number.
+pub(super) fn priority_of(value: Value) -> types::Result<u32> {
+    let number = match cast(value.clone(), DataType::Double) {
+        Ok(Value::Null) => return Ok(DEFAULT_PRIORITY),
+        Ok(Value::Double(number)) if !number.is_nan() => number,
+        _ => {
+            let text = to_text(&value);
+            let message = format!("a priority must be a number from 1 to 5, not \"{text:.40}\"");
+            return Err(Error::new(ErrorCode::InvalidInput, message));
+        }
     };
     let mut levels = [1.5, 2.5, 3.5, 4.5, f64::INFINITY]
         .into_iter()
         .zip(PRIORITIES);
-    let found = levels.find(|(end, _)| number.min(5.0) < *end && !number.is_nan());
-    found.map_or(DEFAULT_PRIORITY, |(_, priority)| priority)
+    let found = levels.find(|(end, _)| number.min(5.0) < *end);
+    Ok(found.map_or(DEFAULT_PRIORITY, |(_, priority)| priority))
 }
 
 /// Returns `VALUE_TOO_LARGE` if a message key is longer than [`KEY_MAX_BYTES`].

@@ -138,6 +138,9 @@ pub(in crate::plan) fn reset(context: &Context<'_>, reset: &statement::ResetGrou
     let topic = context.consumed_topic(&reset.topic, "RESET CONSUMER GROUP")?;
     let group = name(context, "group name", &reset.group)?;
     let partition = partition(context, &topic.record, reset.partition.as_ref())?;
+    if !exists(context, &topic.record, &group)? {
+        return Err(no_group(&group, &topic.record).into());
+    }
     let to = reset
         .to
         .get_as(context.params, "offset", Position::Offset)?;
@@ -153,6 +156,14 @@ pub(in crate::plan) fn reset(context: &Context<'_>, reset: &statement::ResetGrou
     draft.audit_object(&context.session, "RESET CONSUMER GROUP", &target, &group);
     let message = format!("Group {group} of {target} reset");
     Ok(draft.into_plan(Answer::done(message))?)
+}
+
+/// Returns true if a group exists, with or without options.
+fn exists(context: &Context<'_>, topic: &Topic, group: &str) -> Result<bool> {
+    let read = context.snapshot();
+    // A group that the transaction creates has only its options so far.
+    Ok(read.get(&keys::group(topic.id, group))?.is_some()
+        || group_options(read, topic, group)?.is_some())
 }
 
 /// Begins the plan of a consumer's command. A consumer who may not see the messages of all users

@@ -49,7 +49,7 @@ pub(in crate::plan) async fn plan_as(
         let mut event = event(context, &topic.record, user, key.unwrap_or_default())?;
         let given = |at: Option<usize>| at.map_or(&Value::Null, |at| &row[at]);
         event.targets[0].tenant = tenant_of(given(publish.tenant_at))?;
-        event.targets[0].priority = priority_of(given(publish.priority_at).clone());
+        event.targets[0].priority = priority_of(given(publish.priority_at).clone())?;
         messages.push(Published {
             event,
             body: payload.into(),

@@ -10,7 +10,7 @@ use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::Redrive;
 use storage::keys::{Kind, queues as keys, topics};
-use storage::{Direction, KeyRange, Pair, purges};
+use storage::{Direction, KeyRange, Pair, Read, purges};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
 use types::ids::{Offset, PartitionId};
 use types::queue::DeadLetterMark;
@@ -36,6 +36,10 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
     let mut draft = Draft::default();
     let (mut letters, mut bytes, mut orphans, mut has_more) = (Vec::new(), 0, 0, false);
     let (mut last, mut taken) = (Vec::new(), 0);
+    let (read, facts) = (
+        context.unexpected(Reason::Search),
+        context.planner.engine().facts(),
+    );
     for pair in marks(context, &topic, partition, &offsets)? {
         work::step(1)?;
         let (key, stored) = pair?;
@@ -49,14 +53,18 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         if group.as_ref().is_some_and(|group| *group != mark.group) {
             continue;
         }
-        if !existing.contains(&(mark.topic_id, mark.group)) {
-            orphans += 1;
-            continue;
-        }
         let (partition, offset) =
             keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
         work::step_over(mark.bytes as usize)?;
-        if is_being_purged(context, &topics::message(topic.id, partition, offset))? {
+        // The marks of many letters are removed after the letters. Apply checks the purge again.
+        let letter = topics::message(topic.id, partition, offset);
+        if read.get(&letter)?.is_none()
+            || purges::is_unfinished(&read, &facts.author(&read, &letter)?)?
+        {
+            continue;
+        }
+        if !existing.contains(&(mark.topic_id, mark.group)) || !facts.has_job(&read, &key)? {
+            orphans += 1;
             continue;
         }
         has_more = letters.len() + taken == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
@@ -71,6 +79,13 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         if context.snapshot().get(&note)?.is_some() {
             taken += 1;
             continue;
+        }
+        // Retention removes the oldest letters first.
+        if letters
+            .last()
+            .is_none_or(|last: &DeadLetterId| last.partition != partition)
+        {
+            draft.expect([Expectation::exists(letter)]);
         }
         letters.push(DeadLetterId { partition, offset });
         draft.expect([Expectation::exists(key)]);
@@ -93,13 +108,6 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         &message[0],
     );
     Ok(draft.into_plan(answer)?)
-}
-
-/// Returns true if a purge will erase the dead letter under this key. Apply checks this again.
-fn is_being_purged(context: &Context<'_>, key: &[u8]) -> storage::Result<bool> {
-    let read = context.unexpected(Reason::Search);
-    let author = context.planner.engine().facts().author(&read, key)?;
-    purges::is_unfinished(&read, &author)
 }
 
 /// Returns the records of the selected dead letters that were not returned yet.
@@ -126,7 +134,8 @@ fn marks<'a>(
         work::step(1)?;
         read.get(&key(*offset))?.ok_or_else(|| {
             invalid(format!(
-                "offset {offset} in partition {} of {} is no dead letter, or was returned already",
+                "offset {offset} in partition {} of {} is no dead letter, or its job was redriven or has \
+                 ended",
                 partition.unwrap_or(0),
                 topic.qualified_name()
             ))

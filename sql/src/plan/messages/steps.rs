@@ -13,7 +13,6 @@ use sql_catalog::work;
 use sql_syntax::names::check_new;
 use sql_syntax::statement::{self, Given, ShowCancelled};
 use storage::Snapshot;
-use types::cell::to_text;
 use types::command::{Awaited, CommandKind, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
 use types::grant::Privilege;
 use types::ids::{LogIndex, TopicId};
@@ -24,7 +23,7 @@ use types::limits::{
 use types::schema::{Role, Topic};
 use types::{Error, ErrorCode, SqlState};
 
-use super::events::check_message_key;
+use super::events::{check_message_key, key_of};
 use super::groups::{consumer_draft, name};
 use super::job_policies::verdict;
 use super::json_values::json_text;
@@ -205,7 +204,8 @@ pub(super) fn notification(
         let message = format!("permission denied: {kind} for another user requires role service");
         return Err(Error::new(ErrorCode::PermissionDenied, message).into());
     }
-    let key = to_text(&context.given_value(&notify.key)?);
+    let parts = notify.key.iter().map(|part| context.given_value(part));
+    let key = key_of(&parts.collect::<types::Result<Vec<_>>>()?);
     if key.is_empty() {
         let message = format!("the KEY of {kind} cannot be NULL or empty");
         return Err(invalid(message).into());
@@ -220,7 +220,7 @@ pub(super) fn notification(
         sender: sender.to_owned(),
         needs_user_signals,
         signal: signal.transpose()?,
-        reaches_ownerless: None,
+        ..Notify::default()
     };
     if !needs_user_signals {
         draft.expect(still_exists(&topic));

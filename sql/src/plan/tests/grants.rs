@@ -60,6 +60,7 @@ fn only_administrators_write_comments() {
 #[test]
 fn each_statement_needs_certain_privileges() {
     let database = database();
+    database.ok("root", "CREATE CONSUMER GROUP 'g' ON e");
     for (statement, needed) in [
         ("SELECT v FROM t WHERE id = 1", vec!["SELECT"]),
         ("SELECT count(*) FROM t", vec!["SELECT"]),

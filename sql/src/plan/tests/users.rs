@@ -68,6 +68,7 @@ fn users_can_change_their_password_and_email() {
 #[test]
 fn each_statement_requires_its_role() {
     let database = with_users();
+    database.ok("root", "CREATE CONSUMER GROUP 'g' ON message_events");
     let insert_message = "INSERT INTO messages (author, msg) VALUES ('a', 'b')";
     for (statement, least) in [
         ("CREATE NAMESPACE x", "admin"),

@@ -17,7 +17,7 @@ use types::command::{Command, Envelope, Expectation};
 use types::ids::TableId;
 use types::{Error, ErrorCode};
 
-use super::subjects::Summary;
+use super::subjects::{affect_all_jobs, affect_jobs};
 use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands, writes};
 use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use crate::plan::draft::{Plan, Size};
@@ -55,8 +55,10 @@ pub struct Spill {
     size: Size,
     /// See [`defined_tables`].
     defined: BTreeSet<TableId>,
-    /// One for each part, as long as a signal or a cancel may follow.
-    pub(super) summaries: Vec<Arc<Summary>>,
+    /// The numbers of the parts that the count of a signal or a cancel has to read.
+    pub(super) parts_about_jobs: Vec<u32>,
+    /// True if one of them can affect the jobs of any key.
+    pub(super) affects_all_jobs: bool,
     /// What remains of the parts after a rollback, see [`after_rollback`].
     numbers: (Vec<Expectation>, Vec<Command>),
 }
@@ -173,7 +175,8 @@ impl Spill {
             counts: (0, 0),
             size: Size::default(),
             defined: BTreeSet::new(),
-            summaries: Vec::new(),
+            parts_about_jobs: Vec::new(),
+            affects_all_jobs: false,
             numbers: (Vec::new(), Vec::new()),
         }
     }
@@ -243,9 +246,10 @@ impl Spill {
         })?;
         let numbers = after_rollback(&part.expectations, &part.commands);
         self.defined.extend(defined_tables(None, &part.commands));
-        if size.counted() <= PLAN_MAX_BYTES {
-            let summary = Summary::of(self.counts.1, &part.commands);
-            self.summaries.push(summary);
+        // No signal or cancel can follow the first bytes.
+        if size.counted() <= PLAN_MAX_BYTES && affect_jobs(&part.commands) {
+            self.parts_about_jobs.push(self.parts);
+            self.affects_all_jobs |= affect_all_jobs(&part.commands);
         }
         self.numbers.0.extend(numbers.0);
         self.numbers.1.extend(numbers.1);

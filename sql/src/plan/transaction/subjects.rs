@@ -1,149 +1,95 @@
-//! Selects the commands of a transaction that decide which messages a signal or a cancel reaches.
-
-use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::Range;
-use std::sync::Arc;
+//! Selects the commands of a transaction that decide which jobs a signal or a cancel reaches.
 
 use storage::keys::Kind;
 use types::command::{
     Command, CommandKind, Notify, Publish, Published, RouteTarget, RowEvent, Write,
 };
-use types::ids::{Offset, TopicId};
+use types::ids::Offset;
 
 use super::Transaction;
 
-/// The hash of a message key or of a lease id.
-type Subject = u64;
-
-/// The subject of a command that can affect the jobs of any key, such as a reset. Its effect can
-/// depend on all other commands.
-const ALL: Subject = 0;
-/// The subject of a cumulative ack.
-const UP_TO: Subject = 1;
-/// The subject of a command that only stores a step.
-const STEP: Subject = 2;
-
-/// The lease ids and offsets of jobs.
-type Leased = Vec<(String, Offset)>;
-/// Parts of commands, each with the number of its command in the transaction.
-type Numbered = Vec<(usize, Command)>;
-
 /// Parts of a transaction's commands, in order and without rows. Each step may block on the disk.
-pub type Selection = Box<dyn Iterator<Item = storage::Result<Numbered>> + Send>;
+pub type Selection = Box<dyn Iterator<Item = storage::Result<Vec<Command>>> + Send>;
 
-/// The commands that matter for one key.
+/// The jobs of one key.
 struct Wanted {
-    subjects: BTreeSet<Subject>,
-    leased: Leased,
+    key: String,
+    /// The lease ids and offsets of these jobs and their descendants. `None` if the commands about
+    /// all leases matter.
+    leased: Option<Vec<(String, Offset)>>,
 }
 
-/// Describes the commands of a part on disk.
-pub(super) struct Summary {
-    numbers: Range<usize>,
-    /// In ascending order.
-    subjects: Vec<Subject>,
-    groups: BTreeSet<(TopicId, String)>,
-}
-
-impl Summary {
-    pub fn of(first: usize, commands: &[Command]) -> Arc<Summary> {
-        let mut subjects = Vec::new();
-        for kind in kinds(commands) {
-            subjects.extend(apart_from_messages(kind));
-            for (event, _) in kind.events() {
-                subjects.extend(event.targets.iter().map(|to| of_message(event, to)));
-            }
-        }
-        subjects.sort_unstable();
-        subjects.dedup();
-        subjects.shrink_to_fit();
-        Arc::new(Summary {
-            numbers: first..first + commands.len(),
-            subjects,
-            groups: leasing_groups(commands),
-        })
-    }
-
-    fn has(&self, subject: Subject) -> bool {
-        self.subjects.binary_search(&subject).is_ok()
-    }
+/// The jobs that a command can affect, apart from the messages that it appends.
+enum Subject<'a> {
+    Nothing,
+    /// None, but a later reset can depend on the command.
+    Steps,
+    Key(&'a str),
+    /// Those of a lease that have these offsets, or all of the lease.
+    Lease(&'a str, &'a [Offset]),
+    /// Those of any lease.
+    Leases,
+    /// Those of any key. The effect can depend on all other commands, as that of a reset does.
+    All,
 }
 
 impl Transaction {
-    /// Returns the commands so far that can change what `notify` reaches. `leased` has its jobs
-    /// with a lease, or is `None` if commands about other jobs matter too.
-    pub fn commands_for(&self, notify: &Notify, leased: Option<Leased>) -> Selection {
-        let needs_all = of_key(&notify.key) == ALL
-            || self.summaries().iter().any(|part| part.has(ALL))
-            || kinds(&self.commands).any(|kind| apart_from_messages(kind) == Some(ALL));
-        let wanted = leased.filter(|_| !needs_all).map(|leased| {
-            let leases = leased.iter().flat_map(|(lease, _)| [subject(lease), UP_TO]);
-            let subjects = leases.chain([subject(&notify.key)]).collect();
-            Wanted { subjects, leased }
-        });
-        self.select(0, wanted)
-    }
-
-    /// Returns the commands for all keys, from that with the number `first` on.
-    pub fn commands_from(&self, first: usize) -> Selection {
-        self.select(first, None)
-    }
-
-    /// Returns the topics and names of the groups whose leased jobs the transaction acks, nacks or
-    /// gives a child.
-    pub fn leasing_groups(&self) -> BTreeSet<(TopicId, String)> {
-        let mut all = leasing_groups(&self.commands);
-        for part in self.summaries() {
-            all.extend(part.groups.iter().cloned());
-        }
-        all
-    }
-
-    fn summaries(&self) -> &[Arc<Summary>] {
-        self.spilled().map_or(&[], |spill| &spill.summaries)
-    }
-
-    /// Selects the wanted commands, or all.
-    fn select(&self, first: usize, wanted: Option<Wanted>) -> Selection {
-        let has_wanted = |part: &Summary| match &wanted {
-            Some(wanted) => wanted.subjects.iter().any(|subject| part.has(*subject)),
-            None => !part.subjects.is_empty(),
-        };
-        let parts: Vec<_> = (0..)
-            .zip(self.summaries().iter().cloned())
-            .filter(|(_, part)| part.numbers.end > first && has_wanted(part))
-            .collect();
-        let (_, on_disk) = self.spilled_counts();
-        let last = select(on_disk, &self.commands, first, wanted.as_ref());
-        let spill = self.spilled().filter(|_| !parts.is_empty()).cloned();
-        let parts = parts.into_iter().filter_map(move |(number, summary)| {
+    /// Returns the commands so far that can change what `notify` reaches. `leased` has the lease
+    /// ids and offsets of its jobs, or is `None` if the commands about other leases matter too.
+    pub fn commands_for(
+        &self,
+        notify: &Notify,
+        leased: Option<Vec<(String, Offset)>>,
+    ) -> Selection {
+        let spill = self.spilled().cloned();
+        let needs_all = spill.as_ref().is_some_and(|spill| spill.affects_all_jobs)
+            || affect_all_jobs(&self.commands);
+        let key = notify.key.clone();
+        let wanted = (!needs_all).then_some(Wanted { key, leased });
+        let last = select(&self.commands, wanted.as_ref());
+        let parts = spill
+            .iter()
+            .flat_map(|spill| spill.parts_about_jobs.clone());
+        let parts = Vec::from_iter(parts).into_iter().filter_map(move |number| {
             let part = spill.as_ref()?.part(number);
-            Some(part.map(|of| select(summary.numbers.start, &of.commands, first, wanted.as_ref())))
+            Some(part.map(|part| select(&part.commands, wanted.as_ref())))
         });
         Box::new(parts.chain([Ok(last)]))
     }
 }
 
-/// Returns the parts of commands whose subjects are wanted. The commands have the numbers from
-/// `start` on, and those before `first` are skipped.
-fn select(start: usize, commands: &[Command], first: usize, wanted: Option<&Wanted>) -> Numbered {
-    let is_wanted = |subject| wanted.is_none_or(|wanted| wanted.subjects.contains(&subject));
+/// Returns true if one of these commands can affect the jobs of any key.
+pub(super) fn affect_all_jobs(commands: &[Command]) -> bool {
+    kinds(commands).any(|kind| matches!(subject(kind), Subject::All))
+}
+
+/// Returns true if a selection can have one of these commands.
+pub(super) fn affect_jobs(commands: &[Command]) -> bool {
+    kinds(commands)
+        .any(|kind| kind.events().next().is_some() || !matches!(subject(kind), Subject::Nothing))
+}
+
+/// Returns the parts of commands that are about the wanted jobs, or about any.
+fn select(commands: &[Command], wanted: Option<&Wanted>) -> Vec<Command> {
     let mut selected = Vec::new();
-    let skipped = first.saturating_sub(start);
-    for (at, command) in commands.iter().enumerate().skip(skipped) {
-        let Some(kind) = &command.kind else { continue };
-        let mut add = |kind: CommandKind| selected.push((start + at, kind.into()));
-        if apart_from_messages(kind).is_some_and(is_wanted) {
-            match (kind, wanted) {
-                (CommandKind::Write(write), _) => add(CommandKind::Write(without_rows(write))),
-                (_, Some(wanted)) => wanted.parts_of(kind, &mut add),
-                (_, None) => add(kind.clone()),
+    for kind in kinds(commands) {
+        let leased = wanted.and_then(|wanted| wanted.leased.as_ref());
+        match (subject(kind), wanted) {
+            (Subject::Nothing, _) | (Subject::Steps, Some(_)) => {}
+            (Subject::Key(key), Some(wanted)) if key != wanted.key => {}
+            (Subject::Leases, _) if leased.is_some_and(Vec::is_empty) => {}
+            (Subject::Lease(lease, offsets), _) if leased.is_some() => {
+                for (id, offset) in leased.into_iter().flatten() {
+                    if id == lease && (offsets.is_empty() || offsets.contains(offset)) {
+                        selected.push(for_offset(kind.clone(), *offset));
+                    }
+                }
             }
+            _ => selected.push(without_rows(kind)),
         }
         let mut messages = Vec::new();
         for (event, body) in kind.events() {
-            let is_wanted = |to: &RouteTarget| is_wanted(of_message(event, to));
+            let is_wanted = |to: &RouteTarget| wanted.is_none_or(|of| of.key == key_of(event, to));
             if event.targets.iter().any(is_wanted) {
                 let mut message = Published {
                     event: event.clone(),
@@ -154,85 +100,56 @@ fn select(start: usize, commands: &[Command], first: usize, wanted: Option<&Want
             }
         }
         if !messages.is_empty() {
-            add(CommandKind::Publish(Publish { messages }));
+            selected.push(CommandKind::Publish(Publish { messages }));
         }
     }
-    selected
+    selected.into_iter().map(Command::from).collect()
 }
 
-impl Wanted {
-    /// Adds a command, but of one under a lease only the parts about the key's jobs.
-    fn parts_of(&self, kind: &CommandKind, add: &mut impl FnMut(CommandKind)) {
-        let (lease, offsets) = match kind {
-            CommandKind::Ack(ack) if ack.upto_offset.is_none() => (&ack.lease_id, &ack.offsets[..]),
-            CommandKind::Nack(nack) => (&nack.lease_id, &nack.offsets[..]),
-            CommandKind::Spawn(of) => (&of.message.lease_id, of.message.offset.as_slice()),
-            _ => return add(kind.clone()),
-        };
-        for (id, offset) in &self.leased {
-            if id == lease && (offsets.is_empty() || offsets.contains(offset)) {
-                let mut part = kind.clone();
-                match &mut part {
-                    CommandKind::Ack(ack) => ack.offsets = vec![*offset],
-                    CommandKind::Nack(nack) => nack.offsets = vec![*offset],
-                    CommandKind::Spawn(spawn) => spawn.message.offset = Some(*offset),
-                    _ => {}
-                }
-                add(part);
-            }
-        }
-    }
-}
-
-/// Returns the subject of a command, without the messages that it appends.
-fn apart_from_messages(kind: &CommandKind) -> Option<Subject> {
+fn subject(kind: &CommandKind) -> Subject<'_> {
     use CommandKind::*;
     match kind {
         Write(write) => {
             let ranges = write.delete_ranges.iter().map(|range| &range.start);
             let mut keys = ranges.chain(write.changes.iter().map(|change| &change.key));
-            keys.any(|key| !is_of_rows(key)).then_some(ALL)
+            match keys.all(|key| is_of_rows(key)) {
+                true => Subject::Nothing,
+                false => Subject::All,
+            }
         }
-        Notify(cancel) if cancel.signal.is_none() => Some(of_key(&cancel.key)),
-        Ack(ack) if ack.upto_offset.is_some() => Some(UP_TO),
-        Ack(ack) => Some(subject(&ack.lease_id)),
-        Nack(nack) => Some(subject(&nack.lease_id)),
-        Spawn(spawn) => Some(subject(&spawn.message.lease_id)),
-        Notify(_) | StoreStep(_) => Some(STEP),
+        Notify(cancel) if cancel.signal.is_none() => Subject::Key(&cancel.key),
+        Ack(ack) if ack.upto_offset.is_some() => Subject::Leases,
+        Ack(ack) => Subject::Lease(&ack.lease_id, &ack.offsets),
+        Nack(nack) => Subject::Lease(&nack.lease_id, &nack.offsets),
+        Spawn(spawn) => Subject::Lease(&spawn.message.lease_id, spawn.message.offset.as_slice()),
+        Notify(_) | StoreStep(_) => Subject::Steps,
         Publish(_) | Fence(_) | Audit(_) | AdvanceSequence(_) | UseBytes(_) | CountMessages(_)
-        | RequireVersion(_) | Relay(_) => None,
-        _ => Some(ALL),
+        | RequireVersion(_) | Relay(_) => Subject::Nothing,
+        _ => Subject::All,
     }
 }
 
-/// Returns the subject of a signal or a cancel. The children of all jobs have the empty key.
-fn of_key(key: &str) -> Subject {
-    if key.is_empty() { ALL } else { subject(key) }
+/// Returns the part of a command under a lease that is about one offset.
+fn for_offset(mut kind: CommandKind, offset: Offset) -> CommandKind {
+    match &mut kind {
+        CommandKind::Ack(ack) => ack.offsets = vec![offset],
+        CommandKind::Nack(nack) => nack.offsets = vec![offset],
+        CommandKind::Spawn(spawn) => spawn.message.offset = Some(offset),
+        _ => {}
+    }
+    kind
 }
 
-fn leasing_groups(commands: &[Command]) -> BTreeSet<(TopicId, String)> {
-    let mut groups = BTreeSet::new();
-    groups.extend(kinds(commands).filter_map(|kind| match kind {
-        CommandKind::Ack(ack) => Some((ack.topic_id, &ack.group)),
-        CommandKind::Nack(nack) => Some((nack.topic_id, &nack.group)),
-        CommandKind::Spawn(spawn) => Some((spawn.message.topic_id, &spawn.message.group)),
-        _ => None,
-    }));
-    let owned = |(topic, group): (TopicId, &String)| (topic, group.clone());
-    groups.into_iter().map(owned).collect()
-}
-
-fn kinds(commands: &[Command]) -> impl Iterator<Item = &CommandKind> {
-    commands.iter().filter_map(|command| command.kind.as_ref())
-}
-
-fn without_rows(write: &Write) -> Write {
+fn without_rows(kind: &CommandKind) -> CommandKind {
+    let CommandKind::Write(write) = kind else {
+        return kind.clone();
+    };
     let ranges = (write.delete_ranges.iter()).filter(|range| !is_of_rows(&range.start));
     let changes = (write.changes.iter()).filter(|change| !is_of_rows(&change.key));
-    Write {
+    CommandKind::Write(Write {
         delete_ranges: ranges.cloned().collect(),
         changes: changes.cloned().collect(),
-    }
+    })
 }
 
 /// Returns true for the keys that a write of rows changes.
@@ -244,13 +161,10 @@ fn is_of_rows(key: &[u8]) -> bool {
     )
 }
 
-fn of_message(event: &RowEvent, target: &RouteTarget) -> Subject {
-    subject(target.key.as_deref().unwrap_or(&event.message_key))
+fn kinds(commands: &[Command]) -> impl Iterator<Item = &CommandKind> {
+    commands.iter().filter_map(|command| command.kind.as_ref())
 }
 
-/// Two texts with the same hash only make a selection larger.
-fn subject(text: &str) -> Subject {
-    let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
-    hasher.finish()
+fn key_of<'a>(event: &'a RowEvent, target: &'a RouteTarget) -> &'a str {
+    target.key.as_deref().unwrap_or(&event.message_key)
 }

@@ -1,5 +1,6 @@
 //! Parses STEP, SPAWN, SHOW STEPS, WAIT, SHOW CANCELLED, SHOW JOBS, SIGNAL and CANCEL.
 
+use sqlparser::ast::{Expr, Value, ValueWithSpan};
 use sqlparser::tokenizer::Token;
 use types::Result;
 
@@ -8,7 +9,8 @@ use super::queues::{given_flag, given_number, given_text, given_value};
 use super::tokens::Tokens;
 use super::topics::{fence, topic_and_group};
 use crate::statement::{
-    Awaited, Given, LeasedMessage, Notify, ShowCancelled, Signal, Spawn, Statement, StoreStep, Wait,
+    Awaited, Given, GivenValue, LeasedMessage, Notify, ShowCancelled, Signal, Spawn, Statement,
+    StoreStep, Wait, param_number,
 };
 
 /// Parses `topic GROUP group LEASE id [OFFSET n]`.
@@ -140,7 +142,7 @@ pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Stateme
 fn clauses(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Box<Notify>> {
     let topic = tokens.qualified_name("a topic")?;
     tokens.expect_words(&["KEY"])?;
-    let key = given_value(tokens)?;
+    let key = key(tokens)?;
     let signal = is_signal.then(|| signal(tokens)).transpose()?;
     let user = match tokens.take_words(&["FOR", "USER"]) {
         true if tokens.take_words(&["NULL"]) => None,
@@ -154,6 +156,29 @@ fn clauses(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Box<Notify>> {
         user,
         exact: None,
     }))
+}
+
+/// Parses one value, or a list of values in parentheses.
+fn key(tokens: &mut Tokens<'_>) -> Result<Vec<GivenValue>> {
+    let parts = match given_value(tokens)? {
+        Given::Value(expr) => match *expr {
+            Expr::Tuple(parts) => parts,
+            Expr::Nested(only) => vec![*only],
+            only => vec![only],
+        },
+        param @ Given::Param(_) => return Ok(vec![param]),
+    };
+    let given = |part: Expr| match &part {
+        Expr::Value(ValueWithSpan {
+            value: Value::Placeholder(name),
+            ..
+        }) => param_number(name).map(Given::Param),
+        _ => Ok(Given::Value(Box::new(part))),
+    };
+    let parts = parts.into_iter().map(given);
+    parts
+        .map(|part| part.map_err(|error| tokens.error(&error.message)))
+        .collect()
 }
 
 fn signal(tokens: &mut Tokens<'_>) -> Result<Signal> {
@@ -211,6 +236,7 @@ mod tests {
             ("SIGNAL t KEY 'a' NAME 'b' VALUE 'c'", "SIGNAL", vec![]),
             ("SIGNAL t KEY 'a'::uuid NAME 'b'", "SIGNAL", vec![]),
             ("CANCEL t KEY 1 WITH (exact = $1)", "CANCEL", vec![Boolean]),
+            ("CANCEL t KEY ($1, 'a', $2)", "CANCEL", vec![Text, Text]),
             ("SHOW steps.mine", "SHOW", vec![]),
         ] {
             let statement = parse(text).expect(text).remove(0);

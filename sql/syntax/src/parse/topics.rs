@@ -251,12 +251,16 @@ pub(super) fn consume(tokens: &mut Tokens<'_>) -> Result<Statement> {
         }
     }
     let options = queues::consume_options(tokens, group.is_some())?;
+    let default = match group {
+        Some(_) => Position::Earliest(true),
+        None => Position::Latest(true),
+    };
     Ok(Statement::Consume(Consume {
         options,
         topic,
         partition,
         group,
-        from: from.unwrap_or(Given::Value(Position::Latest(true))),
+        from: from.unwrap_or(Given::Value(default)),
         limit: limit.unwrap_or(Given::Value(CONSUME_LIMIT_DEFAULT)),
     }))
 }

@@ -249,20 +249,6 @@ impl Statement {
         found.into_iter().flatten().collect()
     }
 
-    /// Returns true for a SIGNAL or CANCEL whose option `exact` is true, also in EXECUTE AS USER.
-    ///
-    /// # Errors
-    /// Those of [`Given::get`].
-    pub fn counts_exactly(&self, params: &[Param]) -> Result<bool> {
-        let exact = match self {
-            Statement::ExecuteAs(execute) => return execute.statement.counts_exactly(params),
-            Statement::Notify(notify) => notify.exact.as_ref(),
-            _ => None,
-        };
-        let exact = exact.filter(|exact| !exact.is_null(params));
-        exact.map_or(Ok(false), |exact| exact.get(params, "value of exact"))
-    }
-
     /// Returns the parameters of a statement about steps, signals or cancels.
     fn params_of_steps(&self) -> Vec<Option<(usize, DataType)>> {
         match self {
@@ -301,13 +287,14 @@ impl Statement {
             ],
             Statement::Notify(notify) | Statement::ShowJobs(notify) => {
                 let signal = notify.signal.as_ref();
-                vec![
-                    notify.key.param(TEXT),
+                let more = [
                     signal.and_then(|signal| signal.name.param(TEXT)),
                     signal.and_then(|signal| optional(signal.value.as_ref(), JSON)),
                     optional(notify.user.as_ref(), TEXT),
                     optional(notify.exact.as_ref(), DataType::Boolean),
-                ]
+                ];
+                let key = notify.key.iter().map(|part| part.param(TEXT));
+                key.chain(more).collect()
             }
             _ => Vec::new(),
         }

@@ -86,13 +86,13 @@ pub struct ShowCancelled {
 pub struct Notify {
     /// The topic.
     pub topic: QualifiedName,
-    /// KEY: the key of the messages.
-    pub key: GivenValue,
+    /// KEY: the values that form the key of the messages, as in the KEY of a source.
+    pub key: Vec<GivenValue>,
     /// The clauses of SIGNAL. `None` for CANCEL.
     pub signal: Option<Signal>,
     /// FOR USER: the user who owns or wrote the messages.
     pub user: Option<Given<String>>,
-    /// The option `exact`: the number of the messages must not be an estimate.
+    /// The option `exact`, which has no effect.
     pub exact: Option<Given<bool>>,
 }
 

@@ -1,7 +1,8 @@
 //! The rules of children ([`crate::check`]): each one that has no outcome will get one.
 
 use storage::check::{Fields, under, violation};
-use storage::keys::children::{self as keys, FAMILY, LINK, REVIEW};
+use storage::keys::Kind;
+use storage::keys::children::{self as keys, ADOPT, DEAD, EDGE, FAMILY, LINK, REVIEW, SWEEP};
 use storage::keys::queues::{self, Beside};
 use storage::{Result, ensure};
 use types::children::{Child, DeadLetterPlace};
@@ -11,12 +12,26 @@ use super::letters;
 use super::links::{Link, Review, of_member, running};
 use super::losses::is_pending;
 use crate::check::state::State;
+use crate::groups::dead::check as dead;
 use crate::groups::record;
 use crate::groups::steps::stored::outcome_bytes;
 
 pub(crate) fn record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
-    let (part, ..) = (fields.byte()?, fields.u32()?, fields.name()?, fields.u32()?);
+    let part = fields.byte()?;
+    match part {
+        DEAD => return dead::listing(state, key, stored),
+        // These only tell where to search.
+        SWEEP | ADOPT | EDGE => {
+            let is_mark = part != EDGE && Kind::of(stored) == Some(Kind::DeadLetter);
+            ensure!(
+                stored.is_empty() || is_mark,
+                "the value is no key of a mark"
+            );
+            return Ok(());
+        }
+        _ => drop((fields.u32()?, fields.name()?, fields.u32()?)),
+    }
     match (part, fields.rest().get(2 * size_of::<u64>()..)) {
         (LINK, _) => link(state, key, &record::decode(key, stored)?),
         (FAMILY, Some([])) => {

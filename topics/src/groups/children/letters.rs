@@ -1,4 +1,5 @@
-//! The records beside the mark of a dead letter that is a parent or a child.
+//! The records beside the mark of a dead letter that is a parent or a child, in entries before
+//! version 15 of apply. `groups/dead/adoption.rs` converts them.
 //!
 //! A mark has all steps of its message, so an outcome is stored beside it. The steps get these
 //! outcomes when the letter returns.
@@ -99,8 +100,8 @@ pub fn store(
         Some(size) => size,
         // The letter may be older than version 14 of apply.
         None => match record::load::<DeadLetterMark>(batch, mark)? {
-            Some(mark) => mark.steps.iter().map(outcome_bytes).sum(),
-            None => return Ok(()),
+            Some(mark) if mark.job.is_none() => mark.steps.iter().map(outcome_bytes).sum(),
+            _ => return Ok(()),
         },
     };
     let before: Child = record::load(batch, &key)?.unwrap_or_default();

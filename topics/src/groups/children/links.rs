@@ -153,10 +153,10 @@ pub fn last_family(
         .transpose()
 }
 
-/// Returns all members of a child's family, in the order of their places.
-pub fn family_of(read: &dyn Read, link: &Link) -> Result<Vec<Link>> {
+/// Returns at most `max` members of a child's family, in the order of their places.
+pub fn family_of(read: &dyn Read, link: &Link, max: usize) -> Result<Vec<Link>> {
     let [_, family, _] = link.keys();
-    let members = under(read, &family).skip(1);
+    let members = under(read, &family).skip(1).take(max);
     members
         .map(|pair| of_member(read, &pair?.0[family.len()..]))
         .collect()
@@ -165,6 +165,16 @@ pub fn family_of(read: &dyn Read, link: &Link) -> Result<Vec<Link>> {
 /// Returns the link of the child that the end of a member's key names.
 pub fn of_member(read: &dyn Read, child: &[u8]) -> Result<Link> {
     record::required(read, &[&keys::prefix(keys::LINK)[..], child].concat())
+}
+
+/// Tells the parents of a dropped group's children, and removes its edges. `prefix` is a prefix of
+/// any kind that names a topic or a group.
+pub fn forget_group(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
+    let edges = [&keys::prefix(keys::EDGE)[..], Fields::of(prefix).rest()].concat();
+    for (key, _) in under(batch, &edges).collect::<Result<Vec<_>>>()? {
+        batch.delete(key);
+    }
+    review(batch, prefix, "its group was dropped")
 }
 
 /// Starts a review in each partition that has unfinished children. Every removal of messages from

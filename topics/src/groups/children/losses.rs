@@ -2,7 +2,6 @@
 
 use storage::check::{Fields, under};
 use storage::keys::children::{self as keys, LINK, REVIEW};
-use storage::keys::queues::Part;
 use storage::{Batch, Direction, KeyRange, Read, Result};
 use types::children::{ChildState, JobPlace};
 use types::command::TendGroup;
@@ -11,8 +10,8 @@ use types::ids::Offset;
 use super::links::{Link, Outcome, Review};
 use super::outcomes;
 use crate::ApplyContext;
-use crate::groups::queue::lists::Records;
-use crate::groups::queue::records::{Item, Place};
+use crate::groups::queue::records::Place;
+use crate::groups::queue::unfinished;
 use crate::groups::record::{self, Cursor};
 use crate::limits::REVIEW_MAX;
 
@@ -66,9 +65,9 @@ pub fn review_next(batch: &mut Batch, at: ApplyContext, place: Place<'_>) -> Res
 pub fn is_pending(read: &dyn Read, child: &JobPlace) -> Result<bool> {
     let key = storage::keys::topics::cursor(child.topic_id, &child.group, child.partition);
     let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
-    let item: Option<Item> = Records::new(child.place(), Part::Item).get(read, child.offset)?;
-    let is_ahead = cursor.queue.is_some() && child.offset >= cursor.next;
-    Ok(is_ahead || item.is_some_and(|item| item.is_child))
+    let item = unfinished::item(read, child.place(), child.offset)?;
+    Ok(item.is_some_and(|item| item.is_child)
+        || unfinished::is_ahead(read, child.place(), &cursor, child.offset)?)
 }
 
 /// Ends the child whose link has this key, if it belongs to `user`.

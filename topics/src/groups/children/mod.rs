@@ -10,5 +10,6 @@ pub mod letters;
 pub mod links;
 pub mod losses;
 pub mod outcomes;
+pub mod repairs;
 pub mod revival;
 pub mod spawn;

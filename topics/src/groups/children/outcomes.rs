@@ -10,6 +10,7 @@ use types::queue::DeadLetterMark;
 
 use super::letters;
 use super::links::{Link, Outcome, failed, review, running};
+use super::repairs::awaits;
 use crate::ApplyContext;
 use crate::groups::queue::index::Index;
 use crate::groups::queue::options::options;
@@ -98,6 +99,11 @@ fn tell_job(
                 }
             }
             _ if running(&step) == Some(&link.child) => concluded(at, &link.child, outcome, used),
+            // An earlier version has redriven the child without reopening its outcome.
+            _ if Feature::DeadJobs.is_in(at.apply_version) && awaits(&step, &link.child) => {
+                stored.head.repeats_joins = true;
+                concluded(at, &link.child, outcome, used)
+            }
             _ => continue,
         };
         let is_done = child.state() == ChildState::Done;

@@ -1,4 +1,5 @@
-//! Makes a dead letter that returns a child again, and lets its parent wait for it once more.
+//! Makes a dead letter that returns a child again, in entries of version 14 of apply. Later ones
+//! use `repairs.rs`.
 
 use std::collections::BTreeMap;
 

@@ -15,6 +15,7 @@ use super::index::Index;
 use super::options::options;
 use super::records::{Item, Place, Status, Summary};
 use super::{removal, shares};
+use crate::groups::dead::adoption;
 use crate::groups::failure::{CommandFailure, into_result, invalid};
 use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
@@ -44,6 +45,10 @@ fn run(
     let (topic, group) = (command.topic_id, command.group.as_str());
     let options = options(batch, topic, group)?;
     let options = options.ok_or_else(|| invalid("the group has no options"))?;
+    // A child that the new index delivers again must find its parent, even if that is dead.
+    if Feature::DeadJobs.is_in(at.apply_version) {
+        adoption::finish(batch, at)?;
+    }
     let key = keys::topics::group(topic, group);
     let record = record::load(batch, &key)?.unwrap_or_else(|| Group {
         created_at: at.wall_time,

@@ -12,6 +12,7 @@ use crate::fetch;
 use crate::groups::history::Recorder;
 use crate::groups::record::{self, Group};
 use crate::limits::HISTORY_STEPS_MAX;
+use crate::message::Message;
 
 /// Replaces an error that a consumer gave for the messages of several users.
 const SHARED_ERROR: &str = "the error is not kept, because it was for several users' messages";
@@ -93,12 +94,20 @@ impl Index<'_> {
 
     /// Records the cancel of an item that no consumer has.
     pub fn record_cancel(&mut self, offset: Offset) -> Result<()> {
-        if let Some(mut delivery) = self.new_delivery(offset)? {
-            delivery.set_outcome(DeliveryOutcome::Cancelled);
-            delivery.ended_at = Some(self.at.wall_time);
-            self.record(&delivery)?;
-        }
-        Ok(())
+        let delivery = self.new_delivery(offset)?;
+        delivery.map_or(Ok(()), |delivery| self.record_as_cancelled(delivery))
+    }
+
+    /// Records the cancel of the dead job with this message.
+    pub fn record_dead_cancel(&mut self, offset: Offset, message: &Message<'_>) -> Result<()> {
+        let delivery = self.delivery_of(offset, message, message.wall_time)?;
+        self.record_as_cancelled(delivery)
+    }
+
+    fn record_as_cancelled(&mut self, mut delivery: Delivery) -> Result<()> {
+        delivery.set_outcome(DeliveryOutcome::Cancelled);
+        delivery.ended_at = Some(self.at.wall_time);
+        self.record(&delivery).map(drop)
     }
 
     /// Adds steps or waits that have just got their state to the last attempt at an item. Each
@@ -149,8 +158,17 @@ impl Index<'_> {
         };
         let message = fetched.message()?;
         let queued_at = self.item(offset)?.queued_at.unwrap_or(message.wall_time);
-        let notes = message.notes()?;
-        Ok(Some(Delivery {
+        self.delivery_of(offset, &message, queued_at).map(Some)
+    }
+
+    fn delivery_of(
+        &self,
+        offset: Offset,
+        message: &Message<'_>,
+        queued_at: WallTimeUs,
+    ) -> Result<Delivery> {
+        let ((_, group, partition), notes) = (self.place, message.notes()?);
+        Ok(Delivery {
             partition,
             offset,
             user: message.author()?,
@@ -159,7 +177,7 @@ impl Index<'_> {
             parent: notes.lineage_in(group).map(|of| of.parent.clone()),
             traceparent: notes.traceparent,
             ..Delivery::default()
-        }))
+        })
     }
 
     /// Adds a record to the history. Returns its number, or 0 if the history does not keep it.

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use storage::{Batch, keys};
-use types::children::ChildState;
+use types::Feature;
+use types::children::{ChildState, DeadLetterPlace};
 use types::history::DeliveryOutcome;
 use types::ids::Offset;
 use types::queue::GroupOptions;
@@ -14,9 +15,11 @@ use types::queue::GroupOptions;
 use super::index::{Index, LetGo};
 use super::options::options;
 use super::records::{Place, Status};
+use super::unfinished::{is_ahead, is_unfinished};
 use crate::ApplyContext;
 use crate::groups::children::links::{Link, Outcome};
 use crate::groups::children::{letters, outcomes};
+use crate::groups::dead::letter::{self, Letter, Original};
 use crate::groups::lease::{HoldsLeases, Lease};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record;
@@ -33,13 +36,16 @@ pub fn messages(
     let mut index = Index::open(batch, at, place, options)?;
     let mut leases = BTreeSet::new();
     for offset in offsets {
-        letters::cancel_below(index.batch, place, offset)?;
-        if offset >= index.cursor.next {
+        match Feature::DeadJobs.is_in(at.apply_version) {
+            true => letter::end(index.batch, place, offset)?,
+            false => letters::cancel_below(index.batch, place, offset)?,
+        }
+        if is_ahead(index.batch, place, &index.cursor, offset)? {
             // The index skips the message when it gets there, as after a reset.
             let mut stored = Stored::open(index.batch, place, offset)?;
             stored.head.is_cancelled = true;
             stored.finish(index.batch);
-            index.cursor.kept_end = index.cursor.kept_end.max(offset + 1);
+            index.note_head(offset)?;
         } else if index.get(offset)?.is_some() {
             leases.extend(index.cancel(offset)?);
         }
@@ -48,6 +54,25 @@ pub fn messages(
         index.begin_grace(lease)?;
     }
     index.finish().map(drop)
+}
+
+/// Ends the job of a dead letter if it is dead, and in any case keeps the letter from returning.
+pub fn dead_job(
+    batch: &mut Batch,
+    at: ApplyContext,
+    place: DeadLetterPlace,
+) -> storage::Result<()> {
+    if let Some(letter) = Letter::load(batch, place)?
+        && let Some((job, offset)) = letter.job(batch)?
+        && !is_unfinished(batch, job, offset)?
+        && let Some(original) = Original::load(batch, place)?
+        && let Some(options) = options(batch, job.0, job.1)?
+    {
+        let mut index = Index::open(batch, at, job, &options)?;
+        index.record_dead_cancel(offset, &original.message()?)?;
+        index.finish()?;
+    }
+    letter::remove(batch, place)
 }
 
 /// Cancels children, and stores that outcome.

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use storage::check::{Fields, under, violation};
+use storage::keys::Kind;
 use storage::keys::queues::{self as keys, Part};
 use storage::keys::topics as topic_keys;
 use storage::{Direction, KeyRange, Result, ensure};
 use types::ids::{LeaseTimeMs, Offset, TopicId};
 
 use super::numbers::{Lists, NOBODY, lists_of, with_priority};
-use super::records::{Item, Lane, Links, List, Place, Share, Status, Summary};
+use super::records::{Item, Lane, Links, List, NextTurn, Place, Share, Status, Summary};
 use super::shares::{Loads, all_loads};
 use super::{due, options};
 use crate::check::state::State;
@@ -78,7 +79,7 @@ struct Counts {
     open: u64,
     leased: u64,
     delayed: u64,
-    redriven: u64,
+    copies: u64,
     /// The items in lanes.
     ready: u64,
     /// The items in chains.
@@ -96,7 +97,7 @@ pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> R
         found.open += 1;
         found.leased += u64::from(item.status() == Status::Leased);
         found.delayed += u64::from(item.status() == Status::Delayed);
-        found.redriven += u64::from(item.is_redriven);
+        found.copies += u64::from(item.has_copy);
         found.ready += u64::from(matches!(item.status(), Status::Fresh | Status::Retry));
         found.chained += u64::from(item.chain.is_some());
     }
@@ -109,13 +110,23 @@ pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> R
         open: cursor.open,
         leased: summary.leased,
         delayed: summary.delayed,
-        redriven: summary.redriven,
+        copies: summary.copies,
         ready: in_lanes(state, place, summary)?,
         chained: in_chains(state, place)?,
     };
     ensure!(
         found == counted,
         "it has {counted:?}, but its items are {found:?}"
+    );
+    let (mut found, counted) = ((0, 0), (cursor.copies, cursor.copy_bytes));
+    let copies = topic_keys::group_partition_prefix(Kind::JobCopy, place.0, place.1, place.2);
+    for pair in under(state.read, &copies) {
+        found = (found.0 + 1, found.1 + pair?.1.len() as u64);
+    }
+    // Entries before version 15 of apply count none.
+    ensure!(
+        [found, (0, 0)].contains(&counted),
+        "it counts the copies and their bytes as {counted:?} instead of {found:?}"
     );
     Ok(())
 }
@@ -244,6 +255,10 @@ pub(crate) fn index_record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resu
     let mut fields = Fields::of(key);
     let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
     let place = (topic, group.as_str(), partition);
+    if key.starts_with(&keys::rounds_prefix(topic, &group)) {
+        cursor_at(state, (topic, &group, 0))?;
+        return record::decode::<NextTurn>(key, stored).map(drop);
+    }
     if key.starts_with(&keys::loads_prefix(topic, &group)) || fields.rest().first() == Some(&SHARE)
     {
         // With a cap, `queue` and `summary` check these records.
@@ -270,7 +285,7 @@ fn item(
     item: &Item,
 ) -> Result<()> {
     let ((topic, group, partition), summary) = (place, cursor.queue.unwrap_or_default());
-    let was_granted = item.until > 0 || item.is_redriven || item.has_steps;
+    let was_granted = item.until > 0 || item.has_steps;
     let end = if was_granted {
         summary.granted_end
     } else {
@@ -298,12 +313,8 @@ fn item(
         let expires = (status == Status::Leased).then_some(until);
         held_by(state, place, lease, offset..offset + 1, expires)?;
     }
-    let has_copy =
-        !item.is_redriven || state.has(&keys::redriven(topic, group, partition, offset))?;
-    ensure!(
-        has_copy,
-        "the copy of the redriven offset {offset} is missing"
-    );
+    let has_copy = !item.has_copy || state.has(&keys::job_copy(topic, group, partition, offset))?;
+    ensure!(has_copy, "the copy of offset {offset} is missing");
     ensure!(
         !item.has_steps || state.has(&head_key(place, offset))?,
         "the steps of offset {offset} are missing"
@@ -334,12 +345,17 @@ fn item(
     Ok(())
 }
 
-pub(crate) fn redriven(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+pub(crate) fn job_copy(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
     let offset = fields.u64()?;
-    let item = item_at(state, (topic, &group, partition), offset)?;
-    ensure!(item.is_redriven, "offset {offset} was not redriven");
+    let place = (topic, group.as_str(), partition);
+    let cursor = cursor_at(state, place)?;
+    let is_known = match offset >= cursor.next {
+        true => cursor.copies_ahead() > 0,
+        false => item_at(state, place, offset)?.has_copy,
+    };
+    ensure!(is_known, "the copy of offset {offset} would stay for ever");
     state.renderable(&message::decode(key, stored)?)
 }
 

@@ -1,13 +1,9 @@
-//! Returns dead letters to the groups that failed.
-//!
-//! The message is not appended to its topic again, because the other groups would then get it
-//! twice. Its group gets an item at the original offset, and a copy that outlives the retention of
-//! both topics. The message gets its steps back from the mark of the dead letter.
+//! Returns dead letters to their groups, in entries before version 15 of apply. The mark of such a
+//! letter has the steps of its message. Later entries use `groups/dead/`.
 
 use prost::Message as _;
 use storage::check::{Fields, under};
 use storage::keys::Kind;
-use storage::keys::queues::Part;
 use storage::{Batch, Read, keys, purges};
 use types::Feature;
 use types::children::{DeadLetterPlace, JobPlace};
@@ -16,16 +12,16 @@ use types::ids::{Offset, PartitionId, TopicId};
 use types::queue::{DeadLetterMark, GroupOptions};
 use types::steps::Step;
 
-use super::index::{Index, LetGo};
-use super::lists::Records;
+use super::index::Index;
 use super::records::{Item, Place};
 use super::repair::indexed_options;
+use super::unfinished::is_unfinished;
 use crate::append::index_files;
 use crate::groups::children::links::Link;
 use crate::groups::children::{letters, revival};
 use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record::{self, Cursor};
-use crate::groups::steps::stored::{self, Head, Stored, head_key, without_sender};
+use crate::groups::steps::stored::{Head, Stored, head_key, without_sender};
 use crate::limits::NACK_STEPS_MAX_BYTES;
 use crate::message::{self, Message, Origin};
 use crate::{ApplyContext, Tail};
@@ -40,33 +36,14 @@ pub fn redrive(batch: &mut Batch, at: ApplyContext, command: &Redrive) -> storag
     revival::revive(batch, children)
 }
 
-/// Returns the first letter of the command that can no longer return, although its group will not
-/// deliver its message either. That happens if its message ends again after a reset, or a cancel
-/// ends its family.
-pub fn ended_letter(read: &dyn Read, command: &Redrive) -> storage::Result<Option<DeadLetterId>> {
-    for letter in &command.letters {
-        let (topic, DeadLetterId { partition, offset }) = (command.topic_id, *letter);
-        let mark = keys::queues::dead_letter(topic, partition, offset);
-        let key = keys::topics::message(topic, partition, offset);
-        if read.get(&mark)?.is_none()
-            && let Some(stored) = read.get(&key)?
-            && let Some(origin) = message::decode(&key, &stored)?.notes()?.origin
-            && !is_pending(read, &origin)?
-        {
-            return Ok(Some(*letter));
-        }
-    }
-    Ok(None)
-}
-
 /// Returns true if the group of a dead letter has its message again, or will get it.
-fn is_pending(read: &dyn Read, origin: &Origin) -> storage::Result<bool> {
+pub fn is_pending(read: &dyn Read, origin: &Origin) -> storage::Result<bool> {
     let place = (origin.topic_id, origin.group.as_str(), origin.partition);
+    let head: Head = record::load(read, &head_key(place, origin.offset))?.unwrap_or_default();
     let cursor = keys::topics::cursor(place.0, place.1, place.2);
     let cursor: Cursor = record::load(read, &cursor)?.unwrap_or_default();
-    let head: Head = record::load(read, &head_key(place, origin.offset))?.unwrap_or_default();
-    let item: Option<Item> = Records::new(place, Part::Item).get(read, origin.offset)?;
-    Ok(item.is_some() || (origin.offset >= cursor.next && !head.is_cancelled))
+    let is_ahead = origin.offset >= cursor.next.max(cursor.copies_end);
+    Ok(!head.is_cancelled && (is_ahead || is_unfinished(read, place, origin.offset)?))
 }
 
 /// Returns the link of the letter if it is a child.
@@ -124,12 +101,12 @@ fn redrive_one(
     })?;
     // After a reset, the group may have the message already, or get it when it catches up.
     if origin.offset < index.cursor.next && index.get(origin.offset)?.is_none() {
-        let key = keys::queues::redriven(place.0, place.1, place.2, origin.offset);
+        let key = keys::queues::job_copy(place.0, place.1, place.2, origin.offset);
         let stored = copy.encode(&key);
         index_files(index.batch, at, &key, &copy)?;
         index.batch.put(key, stored);
         let item = Item {
-            is_redriven: true,
+            has_copy: true,
             is_child: link.is_some(),
             has_steps: !steps.is_empty(),
             queued_at: index.keeps_times().then_some(at.wall_time),
@@ -264,22 +241,8 @@ pub fn take_steps(
     Ok(children)
 }
 
-impl Index<'_> {
-    /// Removes the steps of a message. A letter from before a reset now counts as returned, unless
-    /// retention has removed the message.
-    pub fn forget_steps(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
-        let (topic, _, partition) = self.place;
-        if let Some(letter) = stored::forget(self.batch, self.place, offset)?.letter
-            && (reason == LetGo::Done
-                || offset >= Tail::load(self.batch, topic, partition)?.earliest)
-        {
-            letters::remove(self.batch, letters::mark_key(letter))?;
-        }
-        Ok(())
-    }
-}
-
-fn return_steps(
+/// Gives a message the steps from the mark of its letter.
+pub fn return_steps(
     batch: &mut Batch,
     place: Place<'_>,
     offset: Offset,

@@ -12,7 +12,7 @@ use crate::limits::GROUP_IN_FLIGHT_MAX;
 
 /// Returns true if the partition has a message to grant.
 pub fn has_turn(cursor: &Cursor) -> bool {
-    (cursor.queue).is_some_and(|of| of.next_turn().is_some() && of.leased < GROUP_IN_FLIGHT_MAX)
+    (cursor.queue).is_some_and(|of| of.first_turn().is_some() && of.leased < GROUP_IN_FLIGHT_MAX)
 }
 
 /// Returns the lease time from which a claim would grant messages or tend the partition.

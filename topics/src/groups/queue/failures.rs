@@ -1,7 +1,7 @@
 //! Decides what happens to a message whose delivery has failed.
 
 use prost::Message as _;
-use storage::{keys, purges};
+use storage::purges;
 use types::Feature;
 use types::children::{ChildState, DeadLetterPlace};
 use types::history::DeliveryOutcome;
@@ -15,8 +15,10 @@ use super::records::Status;
 use crate::fetch::{self, Fetched};
 use crate::groups::children::letters;
 use crate::groups::children::links::Outcome;
+use crate::groups::dead::adoption;
+use crate::groups::dead::letter::{self, Letter};
 use crate::groups::record;
-use crate::groups::steps::stored;
+use crate::groups::steps::stored::{self, Head, head_key};
 use crate::message::{Message, Notes, Origin};
 use crate::{Tail, append};
 
@@ -67,7 +69,7 @@ impl Index<'_> {
 
     /// Returns true if retention has removed the message of an item.
     pub fn is_removed(&mut self, offset: Offset, tail: Tail) -> storage::Result<bool> {
-        Ok(offset < tail.earliest && !self.item(offset)?.is_redriven)
+        Ok(offset < tail.earliest && !self.item(offset)?.has_copy)
     }
 
     /// Removes an item, and appends its message to the dead-letter topic if there is one, unless it
@@ -84,9 +86,8 @@ impl Index<'_> {
             && !purges::is_unfinished(self.batch, &fetched.message()?.author()?)?
         {
             let (place, size) = self.send_dead_letter(&fetched)?;
-            letter = Feature::RevivedChildren
-                .is_in(self.at.apply_version)
-                .then_some(place);
+            let names_letter = Feature::RevivedChildren.is_in(self.at.apply_version);
+            letter = (names_letter && !self.keeps_dead_jobs()).then_some(place);
             bytes = size;
             self.cursor.dead_lettered += 1;
         } else {
@@ -100,6 +101,27 @@ impl Index<'_> {
         Ok(bytes)
     }
 
+    /// Removes the steps of a message that leaves the index, unless it has a dead letter and was not
+    /// acknowledged. An acknowledged job's letter can no longer return.
+    pub fn forget_steps(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
+        let head: Head = record::required(self.batch, &head_key(self.place, offset))?;
+        if head.dead.is_some() && reason != LetGo::Done {
+            return Ok(());
+        }
+        stored::forget(self.batch, self.place, offset)?;
+        // An entry before version 15 of apply has left this letter to a job that it has reset.
+        let floor = || Tail::load(self.batch, self.place.0, self.place.2);
+        let earlier = match head.letter {
+            Some(_) if reason != LetGo::Done && offset < floor()?.earliest => None,
+            earlier => earlier,
+        };
+        (head.dead.or(earlier)).map_or(Ok(()), |of| letter::remove_mark(self.batch, of))
+    }
+
+    fn keeps_dead_jobs(&self) -> bool {
+        Feature::DeadJobs.is_in(self.at.apply_version)
+    }
+
     /// Returns the place of the letter, and its size with its steps.
     fn send_dead_letter(&mut self, fetched: &Fetched) -> storage::Result<(DeadLetterPlace, usize)> {
         let (topic_id, group, partition) = self.place;
@@ -107,6 +129,7 @@ impl Index<'_> {
             fetched.message()?,
             self.options.dead_letter.unwrap_or_default(),
         );
+        let keeps_job = self.keeps_dead_jobs();
         let (options, item) = (self.options, self.item(fetched.offset)?);
         let origin = Origin {
             topic_id,
@@ -119,7 +142,7 @@ impl Index<'_> {
             wall_time: (message.notes()?.origin).map_or(message.wall_time, |of| of.wall_time),
         };
         let delivery = item.delivery;
-        let steps = match item.has_steps {
+        let steps = match item.has_steps && !keeps_job {
             true => stored::all(self.batch, self.place, fetched.offset)?,
             false => Vec::new(),
         };
@@ -145,16 +168,22 @@ impl Index<'_> {
             partition: to,
             offset,
         };
-        letters::follow(self.batch, self.at, &steps, letter)?;
         let mark = DeadLetterMark {
             topic_id,
             group: group.to_owned(),
             bytes: bytes as u64,
             steps,
             delivery,
+            job: None,
         };
-        let key = keys::queues::dead_letter(dead.topic_id, to, offset);
-        record::store(self.batch, key, &mark);
+        if keeps_job {
+            adoption::skip_first(self.batch)?;
+            let (job, place) = ((self.place, fetched.offset), letter);
+            letter::attach(self.batch, job, &message, Letter { place, mark })?;
+        } else {
+            letters::follow(self.batch, self.at, &mark.steps, letter)?;
+            record::store(self.batch, letters::mark_key(letter), &mark);
+        }
         self.change_delivery(delivery, |last| {
             last.set_outcome(DeliveryOutcome::DeadLetter);
             last.dead_letter = Some(letter);

@@ -59,8 +59,8 @@ pub struct Index<'b> {
     stored: Cursor,
     items: Records<Item>,
     chains: Records<List>,
-    lanes: Records<Lane>,
-    shares: Records<Share>,
+    pub(super) lanes: Records<Lane>,
+    pub(super) shares: Records<Share>,
     loads: Loads<'b>,
     holdings: Holdings,
     /// True if the item at `committed` was removed.
@@ -78,7 +78,7 @@ impl<'b> Index<'b> {
         let key = keys::topics::cursor(place.0, place.1, place.2);
         let cursor: Cursor = record::required(batch, &key)?;
         let summary = cursor.queue;
-        Ok(Index {
+        let mut index = Index {
             batch,
             at,
             place,
@@ -96,7 +96,12 @@ impl<'b> Index<'b> {
             loads: Loads::new(place, options),
             holdings: Holdings::default(),
             has_lost_first: false,
-        })
+        };
+        if index.summary.copies > index.cursor.copies && Feature::JobCopies.is_in(at.apply_version)
+        {
+            index.count_copies()?;
+        }
+        Ok(index)
     }
 
     /// Returns true if this entry keeps the times of attempts.
@@ -146,19 +151,29 @@ impl<'b> Index<'b> {
             self.cursor.next,
             kept::next_head(self.batch, self.place, &self.cursor)?,
         );
-        let item = Item {
-            has_steps: head.is_some(),
-            is_child: message.key.is_empty() && message.notes()?.lineage_in(self.place.1).is_some(),
-            ..Item::default()
-        };
+        let has_copy = self.first_copy_ahead(offset..offset + 1)?.is_some();
         self.cursor.next += 1;
-        if item.has_steps {
+        if head.is_some() {
             self.keep_in_new_index(offset);
         }
-        if head.is_some_and(|head| head.is_cancelled) {
+        if head.as_ref().is_some_and(|head| head.is_cancelled) {
             self.forget_steps(offset, LetGo::Done)?;
         } else if !message.is_erased() {
+            let is_child = match (message.key, Feature::DeadJobs.is_in(self.at.apply_version)) {
+                ("", true) => self.link_child(offset, message)?,
+                ("", false) => message.notes()?.lineage_in(self.place.1).is_some(),
+                _ => false,
+            };
+            let item = Item {
+                has_steps: head.is_some(),
+                is_child,
+                has_copy,
+                ..Item::default()
+            };
             return self.add(offset, Some(message), item);
+        }
+        if has_copy {
+            self.forget_copy(offset)?;
         }
         if self.cursor.open == 0 {
             self.cursor.committed = self.cursor.next;
@@ -192,7 +207,7 @@ impl<'b> Index<'b> {
         };
         self.cursor.open += 1;
         self.cursor.committed = self.cursor.committed.min(offset);
-        self.summary.redriven += u64::from(item.is_redriven);
+        self.summary.copies += u64::from(item.has_copy);
         self.items.set(offset, Some(item));
         if let Some(number) = chain {
             let mut chain = self.chains.get(self.batch, number)?.unwrap_or_default();
@@ -226,6 +241,9 @@ impl<'b> Index<'b> {
         let (number, share) = (item.lane, (item.share, item.priority));
         let known = self.lanes.get(self.batch, number)?;
         let mut lane = known.unwrap_or_default();
+        if known.is_none() && share.0.is_none() {
+            lane.pace = self.new_pace(share.1)?;
+        }
         let list = lane.list(status);
         self.items
             .push(self.batch, (list, |item| &mut item.in_lane), offset)?;
@@ -244,12 +262,17 @@ impl<'b> Index<'b> {
         how: LaneChange,
     ) -> storage::Result<()> {
         let links: LinksOf<Lane> = |lane| &mut lane.in_turns;
+        // This also creates the turns of a new priority, which `seat` needs.
         let turns = self.summary.turns_of(priority);
         let Some(holder) = share else {
             return how(&mut self.lanes, self.batch, (turns, links), lane);
         };
         let number = with_priority(holder, priority);
-        let mut share = self.shares.get(self.batch, number)?.unwrap_or_default();
+        let known = self.shares.get(self.batch, number)?;
+        let mut share = known.unwrap_or_default();
+        if known.is_none() {
+            share.pace = self.new_pace(priority)?;
+        }
         how(&mut self.lanes, self.batch, (&mut share.lanes, links), lane)?;
         self.shares.set(number, Some(Share { priority, ..share }));
         self.seat(holder)
@@ -333,6 +356,17 @@ impl<'b> Index<'b> {
         self.summary.granted_end = self.summary.granted_end.max(offset + 1);
     }
 
+    /// Notes that a message has a head, unless its group is done with it.
+    pub fn note_head(&mut self, offset: Offset) -> storage::Result<()> {
+        if offset >= self.cursor.next {
+            self.cursor.kept_end = self.cursor.kept_end.max(offset + 1);
+        } else if self.get(offset)?.is_some() {
+            self.item(offset)?.has_steps = true;
+            self.keep_in_new_index(offset);
+        }
+        Ok(())
+    }
+
     /// Takes an item out of its lane, its lease's deadline or its delay. It stays in its chain, and
     /// is blocked until the caller gives it another state.
     pub fn detach(&mut self, offset: Offset) -> storage::Result<()> {
@@ -371,7 +405,7 @@ impl<'b> Index<'b> {
 
     /// Returns the offset of the item whose turn it is.
     pub fn next_turn(&mut self) -> storage::Result<Option<Offset>> {
-        let mut next = self.summary.next_turn();
+        let mut next = self.summary.first_turn().map(|(_, number)| number);
         if let (Some(share), Some(_)) = (next, self.options.cap()) {
             next = self.shares.change(self.batch, share)?.lanes.first;
         }
@@ -425,7 +459,7 @@ impl<'b> Index<'b> {
         self.detach(offset)?;
         self.let_go(offset, reason)?;
         let item = self.items.change(self.batch, offset)?;
-        let (chain, is_redriven) = (item.chain, item.is_redriven);
+        let (chain, has_copy) = (item.chain, item.has_copy);
         let (topic, group, partition) = self.place;
         if item.is_cancelled() {
             self.batch
@@ -446,10 +480,9 @@ impl<'b> Index<'b> {
                 self.chains.set(number, None);
             }
         }
-        if is_redriven {
-            self.summary.redriven -= 1;
-            self.batch
-                .delete(keys::queues::redriven(topic, group, partition, offset));
+        if has_copy {
+            self.summary.copies -= 1;
+            self.forget_copy(offset)?;
         }
         self.items.set(offset, None);
         self.cursor.open -= 1;

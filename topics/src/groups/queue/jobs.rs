@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 
 use storage::keys::history::{self, HistoryKeys};
 use storage::{Direction, KeyRange, Read, Result};
-use types::command::Notify;
+use types::command::{APPLY_VERSION, Notify};
 use types::history::{Delivery, DeliveryOutcome};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::{Error, ErrorCode};
 
-use super::notify::{item_at, search, still_indexing};
+use super::notify::still_indexing;
 use super::records::Status;
+use super::search::{Rules, item_at, search};
 use crate::fetch::{self, Fetched};
 use crate::groups::failure::{CommandFailure, into_result};
 use crate::groups::record;
-use crate::limits::JOBS_ATTEMPTS_MAX;
+use crate::limits::{JOBS_ATTEMPTS_MAX, NOTIFY_PASSES_MAX};
 
 /// A message that a group is not done with, or has given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,9 +46,13 @@ pub fn jobs(read: &dyn Read, cancel: &Notify) -> Result<types::Result<Vec<Job>>>
 }
 
 fn list(read: &dyn Read, cancel: &Notify) -> std::result::Result<Vec<Job>, CommandFailure> {
-    let (mut groups, mut jobs) = (search(read, cancel, false)?, Vec::new());
+    let rules = Rules::of(APPLY_VERSION, NOTIFY_PASSES_MAX);
+    let (mut groups, mut jobs) = (search(read, cancel, rules)?, Vec::new());
     groups.retain(|group| group.options.ordered_by_key);
-    if groups.iter().any(|group| group.is_cut_off) {
+    if groups
+        .iter()
+        .any(|group| group.is_cut_off || group.has_more_found)
+    {
         let message = "too many messages wait under this key to list them; try again when the \
                        group has caught up";
         return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
@@ -57,6 +62,8 @@ fn list(read: &dyn Read, cancel: &Notify) -> std::result::Result<Vec<Job>, Comma
     }
     for search in groups {
         let mut states = failed(read, cancel, &search.group)?;
+        let dead = search.dead.iter().filter(|listed| listed.is_root);
+        states.extend(dead.filter_map(|listed| Some((listed.root?, "failed"))));
         for found in search.found {
             let place = (cancel.topic_id, search.group.as_str(), found.partition);
             let item = item_at(read, place, found.offset)?;

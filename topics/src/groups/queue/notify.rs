@@ -1,32 +1,27 @@
-//! Sends signals to the messages of a key, and cancels them. Both follow the key's chains.
-
-use std::collections::BTreeSet;
+//! Sends signals to the jobs of a key, and cancels them.
 
 use storage::check::{Fields, under};
-use storage::keys::queues::{Part, numbered, part_prefix};
-use storage::{Batch, Read, keys, purges};
-use types::command::{Notify, Signal};
-use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
+use storage::keys::children::{edges, family};
+use storage::{Batch, Read, chain, keys};
+use types::command::{APPLY_VERSION, Counted, Notify, Signal};
+use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId};
 use types::limits::SIGNAL_VALUE_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::partition::partition_of;
-use types::queue::GroupOptions;
 use types::steps::{Step, StepState};
 use types::{Error, ErrorCode, Feature};
 
 use super::index::Index;
-use super::numbers::chain_of;
-use super::records::{Item, List, Place, Status};
-use super::{cancel, options};
-use crate::groups::children::links::{self, Link};
+use super::search::{Excess, JobId, Rules, Search, item_at, search};
+use super::{cancel, options, unfinished};
+use crate::groups::children::links;
+use crate::groups::dead::adoption;
+use crate::groups::demand;
 use crate::groups::failure::{CommandFailure, into_result};
-use crate::groups::record::{self, Cursor};
 use crate::groups::steps::commands::{check_name, check_size};
-use crate::groups::steps::stored::{Head, Stored, head_key};
-use crate::limits::{
-    NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX, NOTIFY_READ_MAX_BYTES,
-};
-use crate::{ApplyContext, Tail, fetch};
+use crate::groups::steps::stored::Stored;
+use crate::limits::{NOTIFY_PASSED_MAX, NOTIFY_PASSES_MAX, NOTIFY_READ_MAX};
+use crate::{ApplyContext, Tail};
 
 /// A message that is cancelled and still leased.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,115 +58,262 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
     Ok(all)
 }
 
-/// Returns the number of messages that [`notify`] would reach in this state.
-///
-/// # Refusals
-/// `VALUE_TOO_LARGE` if a limit has ended the search before it found any. `OVERLOADED` if it may
-/// have missed a job for another reason.
-pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
-    let groups = search(read, command, false)?;
-    Ok(check_complete(&groups, command).and_then(|()| count(&groups)))
+/// The jobs that [`notify`] would reach.
+pub struct Reach {
+    /// The value for [`Notify::passes`].
+    pub passes: u64,
+    /// False if one cancel cannot end all of them. The other facts then describe only some.
+    pub is_whole: bool,
+    /// True if the key has more jobs of others than apply passes without [`Notify::passes`].
+    pub is_crowded: bool,
+    /// Each has the name of its group.
+    jobs: Vec<(String, JobId)>,
 }
 
-/// Returns the lease id and the offset of each job with a lease that the command may reach.
-/// Returns `None` if it may also reach descendants, which have other leases.
+impl Reach {
+    fn of(groups: &[Search]) -> Reach {
+        let mut jobs = Vec::new();
+        for search in groups {
+            jobs.extend(
+                search
+                    .roots()
+                    .into_keys()
+                    .map(|job| (search.group.clone(), job)),
+            );
+        }
+        Reach {
+            passes: groups.iter().map(|of| of.passes).max().unwrap_or(0),
+            is_whole: groups.iter().all(|search| search.excess.is_none()),
+            is_crowded: groups.iter().any(|search| search.is_crowded),
+            jobs,
+        }
+    }
+
+    /// Returns the number of the jobs.
+    pub fn count(&self) -> u64 {
+        self.jobs.len() as u64
+    }
+
+    /// Returns the value for [`Notify::counted`]. `committed` lacks the transaction's commands.
+    pub fn counted(&self, committed: &dyn Read, command: &Notify) -> storage::Result<Counted> {
+        let end = |partition| Ok(Tail::load(committed, command.topic_id, partition)?.next);
+        let ends = partitions_of(command).into_iter().map(end);
+        Ok(self.counted_below(command, ends.collect::<storage::Result<_>>()?))
+    }
+
+    fn counted_below(&self, command: &Notify, ends: Vec<Offset>) -> Counted {
+        let (partitions, mut hash) = (partitions_of(command), 0);
+        for (group, (partition, offset)) in &self.jobs {
+            let is_below = |(own, end): (&PartitionId, &Offset)| own == partition && offset < end;
+            if partitions.iter().zip(&ends).any(is_below) {
+                let job = [
+                    group.as_bytes(),
+                    &partition.to_be_bytes(),
+                    &offset.to_be_bytes(),
+                ];
+                hash = chain::link(hash, &job);
+            }
+        }
+        let jobs = self.count();
+        Counted { jobs, ends, hash }
+    }
+
+    fn is_as_counted(&self, command: &Notify) -> bool {
+        let counted = command.counted.as_ref();
+        counted.is_none_or(|counted| *counted == self.counted_below(command, counted.ends.clone()))
+    }
+}
+
+/// Returns the partitions of a command's key: that of its user, and that of no owner.
+fn partitions_of(command: &Notify) -> [PartitionId; 2] {
+    let owners = [command.user.as_deref().unwrap_or_default(), ""];
+    owners.map(|owner| partition_of(owner, &command.key, command.partitions))
+}
+
+/// Finds the jobs that [`notify`] would reach, for the leader. The batch must not be written.
+///
+/// # Refusals
+/// `OVERLOADED` while a group indexes its messages. `VALUE_TOO_LARGE` if the jobs of others may
+/// hide one.
+pub fn reach(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Notify,
+) -> storage::Result<types::Result<Reach>> {
+    into_result(
+        find(batch, at, command, NOTIFY_PASSES_MAX).and_then(|groups| {
+            let may_miss = |search: &Search| {
+                search.is_cut_off && (command.signal.is_none() || search.found.is_empty())
+            };
+            match Feature::WholeCancels.is_in(at.apply_version) && groups.iter().any(may_miss) {
+                true => Err(too_many_others().into()),
+                false => Ok(Reach::of(&groups)),
+            }
+        }),
+    )
+}
+
+/// Returns the lease id and the offset of each job with a lease that the command may reach, or
+/// whose end could change what it reaches. Returns `None` if that holds for the jobs of other
+/// topics too, because the topic gets their dead letters.
 pub fn leased_jobs(
     read: &dyn Read,
     command: &Notify,
 ) -> storage::Result<Option<Vec<(String, Offset)>>> {
+    let queues = options::all(read, None)?;
+    if queues.iter().any(|(.., of)| of.sends_to(command.topic_id)) {
+        return Ok(None);
+    }
     let mut cancel = command.clone();
-    let (is_signal, mut leased) = (cancel.signal.take().is_some(), Vec::new());
-    for search in search(read, &cancel, false)? {
-        if !is_signal && !search.families.is_empty() {
-            return Ok(None);
-        }
+    cancel.signal = None;
+    let mut leased = Vec::new();
+    let mut add = |place: (TopicId, &str, PartitionId), offset| -> storage::Result<()> {
+        let lease = unfinished::item(read, place, offset)?.and_then(|item| item.lease());
+        leased.extend(lease.map(|lease| (lease.text(), offset)));
+        Ok(())
+    };
+    for search in search(read, &cancel, Rules::of(APPLY_VERSION, NOTIFY_PASSES_MAX))? {
         for found in &search.found {
-            let place = (command.topic_id, search.group.as_str(), found.partition);
-            let lease = item_at(read, place, found.offset)?.lease();
-            leased.extend(lease.map(|lease| (lease.text(), found.offset)));
+            add(
+                (command.topic_id, &search.group, found.partition),
+                found.offset,
+            )?;
+        }
+        for family in &search.families {
+            for link in links::family_of(read, family, NOTIFY_READ_MAX)? {
+                add(link.child.place(), link.child.offset)?;
+            }
         }
     }
     Ok(Some(leased))
 }
 
-/// Returns true if all messages that a cancel would reach are cancelled already.
-pub fn is_redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<bool> {
-    for search in search(read, command, false)? {
-        if !search.families.is_empty() {
-            return Ok(false);
+/// Returns the result of a cancel if all jobs that it would reach are cancelled already.
+pub fn redundant_cancel(read: &dyn Read, command: &Notify) -> storage::Result<Option<u64>> {
+    let groups = search(read, command, Rules::of(APPLY_VERSION, passes_max(command)))?;
+    for search in &groups {
+        if !search.families.is_empty() || !search.dead.is_empty() || search.is_indexing {
+            return Ok(None);
         }
         for found in &search.found {
             let place = (command.topic_id, search.group.as_str(), found.partition);
             if !item_at(read, place, found.offset)?.is_cancelled() {
-                return Ok(false);
+                return Ok(None);
             }
         }
     }
-    Ok(true)
+    let reach = Reach::of(&groups);
+    let is_certain = reach.is_as_counted(command) && adoption::is_complete(read)?;
+    Ok(is_certain.then_some(command.earlier + reach.count()))
 }
 
-/// Sends a signal to one message of a key, or cancels all of them, in each group that the command
-/// reaches. The signal goes to the first message that waits for it, or else to the first that is
-/// not cancelled. A group must have indexed the messages.
+/// Sends a signal to one job of a key, or cancels all of them, in each group that the command
+/// reaches. The signal goes to the first job that waits for it, or else to the first that is not
+/// cancelled. A cancel also ends dead jobs, and descendants.
 ///
 /// # Refusals
-/// `INVALID_INPUT` for an invalid name of a signal, and `VALUE_TOO_LARGE` beyond its other limits.
+/// `OVERLOADED` while a group indexes its messages. `WRITE_CONFLICT` if the jobs are not those that
+/// were counted. `INVALID_INPUT` for an invalid name of a signal, and `VALUE_TOO_LARGE` beyond the
+/// other limits. The caller has to undo the changes then.
 pub fn notify(
     batch: &mut Batch,
     at: ApplyContext,
     command: &Notify,
 ) -> storage::Result<types::Result<CommandResult>> {
-    into_result(run(batch, at, command))
+    into_result(run(batch, at, command).map(CommandResult::Reached))
 }
 
-fn run(
+fn run(batch: &mut Batch, at: ApplyContext, command: &Notify) -> Result<u64, CommandFailure> {
+    let groups = find(batch, at, command, passes_max(command))?;
+    let (reach, mut earlier) = (Reach::of(&groups), 0);
+    if Feature::WholeCancels.is_in(at.apply_version) {
+        earlier = command.earlier;
+        if !reach.is_as_counted(command) {
+            let message = "could not serialize access, because the jobs of the key have changed \
+                           since SIGNAL or CANCEL has counted them";
+            return Err(Error::new(ErrorCode::WriteConflict, message).into());
+        }
+        if command.is_part {
+            return Ok(earlier + cancel_part(batch, at, command.topic_id, &groups)?);
+        }
+        if !reach.is_whole {
+            return Err(too_many_jobs().into());
+        }
+    }
+    match &command.signal {
+        Some(signal) => send(batch, at, (command, signal), &groups)?,
+        None => cancel_all(batch, at, command.topic_id, &groups)?,
+    }
+    Ok(earlier + reach.count())
+}
+
+fn passes_max(command: &Notify) -> u64 {
+    command.passes.min(NOTIFY_PASSES_MAX) + NOTIFY_PASSED_MAX as u64
+}
+
+/// Searches the groups, and refuses the command if an index that is behind may hide a job. A signal
+/// needs only one job in a group.
+fn find(
     batch: &mut Batch,
     at: ApplyContext,
     command: &Notify,
-) -> Result<CommandResult, CommandFailure> {
-    let mut groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
-    if Feature::CompleteSearches.is_in(at.apply_version) {
-        check_complete(&groups, command)?;
-        for search in groups.iter_mut().filter(|of| of.misses_families) {
+    passes_max: u64,
+) -> Result<Vec<Search>, CommandFailure> {
+    let is_cancel = command.signal.is_none();
+    if is_cancel && Feature::DeadJobs.is_in(at.apply_version) && !adoption::step(batch, at)? {
+        let message = "the dead letters from before the upgrade are being indexed; try again";
+        return Err(Error::new(ErrorCode::Overloaded, message).into());
+    }
+    let mut groups = search(batch, command, Rules::of(at.apply_version, passes_max))?;
+    let has_found = groups.iter().any(|search| !search.roots().is_empty());
+    let checks = Feature::CompleteSearches.is_in(at.apply_version);
+    for search in groups.iter_mut().filter(|_| checks) {
+        if search.is_indexing && (is_cancel || search.found.is_empty()) {
+            return Err(still_indexing(&search.group).into());
+        }
+        if is_cancel && search.options.ordered_by_key {
+            check_descendants_indexed(batch, (command.topic_id, &search.group))?;
+        }
+        if search.misses_families && !has_found {
+            let message = "too many jobs of others have children under this key to find those that \
+                           the caller reaches; try again when they have finished";
+            return Err(Error::new(ErrorCode::Overloaded, message).into());
+        }
+        if search.misses_families {
             search.add_families_of_found(batch, command.topic_id)?;
         }
     }
-    let count = count(&groups)?;
-    match &command.signal {
-        Some(signal) => send(batch, at, (command, signal), &groups)?,
-        None => cancel_found(batch, at, command.topic_id, &groups)?,
+    // Since version 15, the leader has made sure that the jobs of others hide none.
+    let is_cut_off = groups.iter().any(|search| search.is_cut_off);
+    if is_cut_off && !has_found && !Feature::WholeCancels.is_in(at.apply_version) {
+        return Err(too_many_others().into());
     }
-    Ok(CommandResult::Reached(count))
+    if (groups.iter()).any(|search| search.is_behind && search.found.is_empty()) {
+        let message = "a group was just reset, and has not found all its jobs yet; try again";
+        return Err(Error::new(ErrorCode::Overloaded, message).into());
+    }
+    Ok(groups)
 }
 
-/// The search for the messages of a command in one group.
-pub(super) struct Search {
-    pub group: String,
-    pub options: GroupOptions,
-    pub found: Vec<Found>,
-    /// For a cancel, one unfinished descendant of each job of the key, which may have ended.
-    families: Vec<Link>,
-    /// Number of the messages that were read.
-    messages: usize,
-    /// Their size, in bytes.
-    bytes: usize,
-    /// True if a limit has ended the search.
-    pub is_cut_off: bool,
-    /// True if the index has not reached some jobs that a reset has kept.
-    is_behind: bool,
-    /// True if the index has not reached some messages of a partition with the key.
-    pub is_indexing: bool,
-    /// True if the families of others may hide some that a cancel should reach.
-    misses_families: bool,
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Found {
-    pub partition: PartitionId,
-    pub offset: Offset,
-    version: Version,
-    /// True if the message waits for the signal, and the search prefers such a message.
-    waits: bool,
+/// Returns `OVERLOADED` while a group with descendants of this one is indexing. A child that a reset
+/// delivers again joins its family only then. Entries before version 15 have stored no edges.
+fn check_descendants_indexed(
+    read: &dyn Read,
+    group: (TopicId, &str),
+) -> Result<(), CommandFailure> {
+    for pair in under(read, &edges(group)) {
+        let (key, _) = pair?;
+        let mut fields = Fields::of(&key);
+        let _root = (fields.byte()?, fields.u32()?, fields.name()?);
+        let (topic, group) = (fields.u32()?, fields.name()?);
+        let positions = demand::positions(read, topic, 0, &group, None)?.unwrap_or_default();
+        if (positions.iter())
+            .any(|(_, of)| of.cursor.queue.is_some() && of.cursor.next < of.tail.next)
+        {
+            return Err(still_indexing(&group).into());
+        }
+    }
+    Ok(())
 }
 
 /// Returns the error for a search in a group that is indexing its messages.
@@ -183,234 +325,17 @@ pub(super) fn still_indexing(group: &str) -> Error {
     Error::new(ErrorCode::Overloaded, message)
 }
 
-/// Returns `OVERLOADED` if the command may have missed a job. A signal needs only one in a group.
-/// The families of others must not keep a cancel from the jobs that it has found.
-fn check_complete(groups: &[Search], command: &Notify) -> types::Result<()> {
-    let has_found = groups.iter().any(|search| search.count() > 0);
-    for search in groups {
-        if search.is_indexing && (command.signal.is_none() || search.found.is_empty()) {
-            return Err(still_indexing(&search.group));
-        }
-        if search.misses_families && !has_found {
-            let message = "too many jobs of others have children under this key to find those that \
-                           the caller reaches; try again when they have finished";
-            return Err(Error::new(ErrorCode::Overloaded, message));
-        }
-    }
-    Ok(())
+fn too_many_others() -> Error {
+    let message = "too many messages of others wait under this key to search for those that the \
+                   caller reaches; try again when the group has caught up";
+    Error::new(ErrorCode::ValueTooLarge, message)
 }
 
-fn count(groups: &[Search]) -> types::Result<u64> {
-    let count: u64 = groups.iter().map(Search::count).sum();
-    if count == 0 && groups.iter().any(|group| group.is_cut_off) {
-        let message = "too many messages of others wait under this key to search for one that the \
-                       caller reaches; try again when the group has caught up";
-        return Err(Error::new(ErrorCode::ValueTooLarge, message));
-    }
-    if groups
-        .iter()
-        .any(|group| group.is_behind && group.found.is_empty())
-    {
-        let message = "a group was just reset, and has not found all its jobs yet; try again";
-        return Err(Error::new(ErrorCode::Overloaded, message));
-    }
-    Ok(count)
-}
-
-pub(super) fn search(
-    read: &dyn Read,
-    command: &Notify,
-    prefers_waits: bool,
-) -> storage::Result<Vec<Search>> {
-    let mut groups = Vec::new();
-    let is_signal = command.signal.is_some();
-    let preferred = command.signal.as_ref().filter(|_| prefers_waits);
-    // The purge may have passed the signals already.
-    if is_signal && purges::is_unfinished(read, &command.sender)? {
-        return Ok(groups);
-    }
-    for (_, group, options) in options::all(read, Some(command.topic_id))? {
-        if command.needs_user_signals && !options.user_signals {
-            continue;
-        }
-        let mut search = Search {
-            group,
-            options,
-            found: Vec::new(),
-            families: Vec::new(),
-            messages: 0,
-            bytes: 0,
-            is_cut_off: false,
-            is_behind: false,
-            is_indexing: false,
-            misses_families: false,
-        };
-        // The messages that a user has only written are in the chain without an owner.
-        let owner = command.user.as_deref().filter(|user| !user.is_empty());
-        let ownerless = (command.reaches_ownerless != Some(false)).then_some("");
-        for owner in owner.into_iter().chain(ownerless) {
-            search.walk(read, command, owner, preferred)?;
-        }
-        if is_signal {
-            search
-                .found
-                .sort_by_key(|found| (!found.waits, found.version));
-            search.found.truncate(1);
-        }
-        groups.push(search);
-    }
-    Ok(groups)
-}
-
-impl Search {
-    /// Returns the number of jobs that were found, or whose descendants were.
-    fn count(&self) -> u64 {
-        let found = self.found.iter().map(|of| (of.partition, of.offset));
-        let roots = self
-            .families
-            .iter()
-            .map(|of| (of.root.partition, of.root.offset));
-        found.chain(roots).collect::<BTreeSet<_>>().len() as u64
-    }
-
-    /// Adds the families of a chain that a cancel reaches, the newest first. Each descendant counts
-    /// towards the limits like a message.
-    fn add_families(
-        &mut self,
-        read: &dyn Read,
-        (command, wanted): (&Notify, Option<&String>),
-        (partition, chain): (PartitionId, u64),
-    ) -> storage::Result<()> {
-        let place = (command.topic_id, self.group.as_str(), partition);
-        let (mut end, mut members, mut passed) = (Offset::MAX, 0, 0);
-        while let Some(link) = links::last_family(read, place, chain, end)? {
-            let is_far = passed >= NOTIFY_PASSED_MAX as u64 && command.needs_user_signals;
-            if is_far || members + passed >= NOTIFY_READ_MAX as u64 {
-                // If its own families have used up the limit, the next cancel gets further.
-                self.misses_families |= is_far || members == 0;
-                break;
-            }
-            end = link.root.offset;
-            if wanted.is_none_or(|of| *of == link.author) {
-                members += link.family_size(read)?;
-                self.families.push(link);
-            } else {
-                passed += 1;
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the families of the jobs that were found, if those of others have hidden them.
-    fn add_families_of_found(&mut self, read: &dyn Read, topic: TopicId) -> storage::Result<()> {
-        let root = |link: &Link| (link.root.partition, link.root.offset);
-        let known: BTreeSet<_> = self.families.iter().map(root).collect();
-        for found in &self.found {
-            let job = (found.partition, found.offset);
-            let place = (topic, self.group.as_str(), job.0);
-            if let Some(chain) = item_at(read, place, job.1)?.chain
-                && !known.contains(&job)
-            {
-                let last = links::last_family(read, place, chain, job.1 + 1)?;
-                self.families.extend(last.filter(|link| root(link) == job));
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the messages that the command reaches in the chain of an owner, if there is one.
-    /// For a signal, these are the first one, and the first that waits for `preferred`.
-    fn walk(
-        &mut self,
-        read: &dyn Read,
-        command: &Notify,
-        owner: &str,
-        preferred: Option<&Signal>,
-    ) -> storage::Result<()> {
-        let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
-        let Some(number) = chain_of(&self.options, sender) else {
-            return Ok(());
-        };
-        let partition = partition_of(owner, &command.key, command.partitions);
-        let reaches_all = owner.is_empty() && command.reaches_ownerless == Some(true);
-        let wanted = command.user.as_ref().filter(|_| !reaches_all);
-        if command.signal.is_none() {
-            self.add_families(read, (command, wanted), (partition, number))?;
-        }
-        let key = keys::topics::cursor(topic, &self.group, partition);
-        let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
-        self.is_behind |= cursor.next < cursor.kept_end;
-        self.is_indexing |= cursor.next < Tail::load(read, topic, partition)?.next;
-        let chains = part_prefix(topic, &self.group, partition, Part::Chain);
-        let chain: Option<List> = record::load(read, &numbered(&chains, number))?;
-        let (mut next, is_signal) = (chain.and_then(|of| of.first), command.signal.is_some());
-        let (mut passed, mut passed_bytes) = (0, 0);
-        // Set once a signal has found a message. No message from this offset on can wait.
-        let mut waits_end = None;
-        while let Some(offset) = next.filter(|next| waits_end.is_none_or(|end| *next < end)) {
-            let is_far = passed >= NOTIFY_PASSED_MAX || passed_bytes >= NOTIFY_PASSED_MAX_BYTES;
-            if (is_far && command.needs_user_signals)
-                || self.messages == NOTIFY_READ_MAX
-                || self.bytes >= NOTIFY_READ_MAX_BYTES
-            {
-                self.is_cut_off = true;
-                break;
-            }
-            self.messages += 1;
-            let item = item_at(read, (topic, &self.group, partition), offset)?;
-            next = item.in_chain.next;
-            let mut waits = false;
-            if let Some(signal) = preferred.filter(|_| item.has_steps) {
-                let head = head_key((topic, &self.group, partition), offset);
-                waits = record::required::<Head>(read, &head)?
-                    .awaited
-                    .contains(&signal.name);
-            }
-            if waits_end.is_some() && !waits {
-                passed += 1;
-                continue;
-            }
-            let fetched = fetch::fetch_one(read, (topic, &self.group), partition, offset)?;
-            let bytes = fetched.as_ref().map_or(0, |fetched| fetched.raw().len());
-            self.bytes += bytes;
-            let (is_reached, version) = if let Some(fetched) = &fetched {
-                let message = fetched.message()?;
-                let author = message.author()?;
-                // Other users and keys can have the same hash.
-                let is_reached =
-                    message.sender() == sender && wanted.is_none_or(|user| *user == author);
-                (is_reached, message.version)
-            } else {
-                // After retention, a job may still run. Its chain tells its owner, but no writer.
-                let is_known = !owner.is_empty() || wanted.is_none();
-                (
-                    is_known && item.status() == Status::Leased,
-                    Version::default(),
-                )
-            };
-            if !is_reached || (is_signal && item.is_cancelled()) {
-                (passed, passed_bytes) = (passed + 1, passed_bytes + bytes);
-                continue;
-            }
-            self.found.push(Found {
-                partition,
-                offset,
-                version,
-                waits,
-            });
-            if preferred.is_some() && !waits {
-                waits_end = Some(cursor.queue.unwrap_or_default().granted_end);
-            } else if is_signal {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-pub(super) fn item_at(read: &dyn Read, place: Place<'_>, offset: Offset) -> storage::Result<Item> {
-    let items = part_prefix(place.0, place.1, place.2, Part::Item);
-    record::required(read, &numbered(&items, offset))
+/// Returns the error for a cancel in a transaction that [is not whole](Reach::is_whole).
+pub fn too_many_jobs() -> Error {
+    let message = "the key has more jobs than CANCEL can end in one commit; send it alone, outside \
+                   of a transaction";
+    Error::new(ErrorCode::ValueTooLarge, message)
 }
 
 /// Stores the signal with each message, and wakes those that wait for it.
@@ -448,8 +373,7 @@ fn send(
         let is_awaited = stored.head.awaited.contains(&signal.name);
         stored.finish(batch);
         let mut index = Index::open(batch, at, place, options)?;
-        index.keep_in_new_index(offset);
-        index.item(offset)?.has_steps = true;
+        index.note_head(offset)?;
         if is_awaited {
             index.end_wait(offset)?;
         }
@@ -458,7 +382,7 @@ fn send(
     Ok(())
 }
 
-fn cancel_found(
+fn cancel_all(
     batch: &mut Batch,
     at: ApplyContext,
     topic: TopicId,
@@ -466,14 +390,63 @@ fn cancel_found(
 ) -> storage::Result<()> {
     let mut descendants = Vec::new();
     for search in groups {
+        cancel_dead(batch, at, search)?;
         for link in &search.families {
-            descendants.extend(links::family_of(batch, link)?);
+            descendants.extend(links::family_of(batch, link, usize::MAX)?);
         }
-        for found in search.found.chunk_by(|a, b| a.partition == b.partition) {
-            let place = (topic, search.group.as_str(), found[0].partition);
-            let offsets = found.iter().map(|found| found.offset);
-            cancel::messages(batch, at, (place, &search.options), offsets)?;
-        }
+        cancel_found(batch, at, (topic, search), true)?;
     }
     cancel::children(batch, at, &descendants)
+}
+
+/// Ends the jobs of the one list in each group that is too long. Returns the number of the key's
+/// jobs of which nothing is left. A later part counts the others.
+fn cancel_part(
+    batch: &mut Batch,
+    at: ApplyContext,
+    topic: TopicId,
+    groups: &[Search],
+) -> storage::Result<u64> {
+    let mut count = 0;
+    for search in groups {
+        match search.excess {
+            None => continue,
+            Some(Excess::Dead) => cancel_dead(batch, at, search)?,
+            Some(Excess::Found) => cancel_found(batch, at, (topic, search), false)?,
+            Some(Excess::Families) => {
+                for link in &search.families {
+                    let descendants = links::family_of(batch, link, NOTIFY_READ_MAX)?;
+                    cancel::children(batch, at, &descendants)?;
+                }
+            }
+        }
+        for ((partition, offset), root) in search.roots() {
+            let place = (topic, search.group.as_str(), partition);
+            let dead = root.dead.and_then(|prefix| under(batch, prefix).next());
+            let is_left = dead.transpose()?.is_some()
+                || batch.get(&family(place, root.chain, offset))?.is_some()
+                || unfinished::item(batch, place, offset)?.is_some();
+            count += u64::from(!is_left);
+        }
+    }
+    Ok(count)
+}
+
+fn cancel_dead(batch: &mut Batch, at: ApplyContext, search: &Search) -> storage::Result<()> {
+    (search.dead.iter()).try_for_each(|listed| cancel::dead_job(batch, at, listed.letter))
+}
+
+fn cancel_found(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (topic, search): (TopicId, &Search),
+    is_last: bool,
+) -> storage::Result<()> {
+    for found in search.found.chunk_by(|a, b| a.partition == b.partition) {
+        let place = (topic, search.group.as_str(), found[0].partition);
+        let due = found.iter().filter(|found| is_last || !found.ends_last);
+        let offsets = due.map(|found| found.offset);
+        cancel::messages(batch, at, (place, &search.options), offsets)?;
+    }
+    Ok(())
 }

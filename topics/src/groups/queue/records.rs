@@ -57,9 +57,9 @@ pub struct Summary {
     /// The items below this offset were checked for messages that retention has removed.
     #[prost(uint64, tag = "7")]
     pub trimmed: Offset,
-    /// Number of items that REDRIVE has returned.
+    /// Number of items that have a copy of their message.
     #[prost(uint64, tag = "8")]
-    pub redriven: u64,
+    pub copies: u64,
     /// The turns of the other priorities, if the index has ever had one.
     #[prost(message, optional, tag = "9")]
     pub other_turns: Option<OtherTurns>,
@@ -98,10 +98,10 @@ impl Summary {
         }
     }
 
-    /// Returns the lane or the share whose turn it is.
-    pub fn next_turn(mut self) -> Option<u64> {
+    /// Returns the priority and the number of the lane or the share whose turn it is.
+    pub fn first_turn(mut self) -> Option<(u32, u64)> {
         let mut priorities = self.priorities().iter();
-        priorities.find_map(|priority| self.turns_of(*priority).first)
+        priorities.find_map(|priority| Some((*priority, self.turns_of(*priority).first?)))
     }
 }
 
@@ -181,9 +181,9 @@ pub struct Item {
     /// The last error that a consumer gave.
     #[prost(string, tag = "10")]
     pub error: String,
-    /// True if REDRIVE has returned it. The group then has a copy of the message.
+    /// True if the group has a copy of the message, which outlives retention.
     #[prost(bool, tag = "11")]
-    pub is_redriven: bool,
+    pub has_copy: bool,
     /// True if it has steps, waits or signals.
     #[prost(bool, tag = "12")]
     pub has_steps: bool,
@@ -247,6 +247,39 @@ pub struct Lane {
     /// The other items.
     #[prost(message, required, tag = "3")]
     pub fresh: List,
+    /// Its rounds, if it is in [`Summary::turns`] and the group has rounds.
+    #[prost(message, optional, tag = "4")]
+    pub pace: Option<Pace>,
+}
+
+/// The rounds of a lane or a share, see `turns.rs`.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Pace {
+    /// The round in which it is next at the front of its partition.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    /// The round of its last delivery, or of its creation.
+    #[prost(uint64, tag = "2")]
+    pub served: u64,
+}
+
+impl Pace {
+    /// Returns the pace after a turn in this round.
+    pub fn after(served: u64) -> Pace {
+        let round = served + 1;
+        Pace { round, served }
+    }
+}
+
+/// The round of the next turn of a user or a tenant, in any partition.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct NextTurn {
+    /// The number of its lanes or shares.
+    #[prost(fixed64, tag = "1")]
+    pub number: u64,
+    /// The round.
+    #[prost(uint64, tag = "2")]
+    pub round: u64,
 }
 
 impl Lane {
@@ -279,6 +312,9 @@ pub struct Share {
     /// One of [`PRIORITIES`].
     #[prost(uint32, tag = "4")]
     pub priority: u32,
+    /// Its rounds, if the group has some.
+    #[prost(message, optional, tag = "5")]
+    pub pace: Option<Pace>,
 }
 
 #[cfg(test)]
@@ -309,7 +345,7 @@ mod tests {
             lease_index: 8,
             lease_ordinal: 9,
             error: "e".to_owned(),
-            is_redriven: true,
+            has_copy: true,
             ..Item::default()
         };
         let frozen = "080410021a04080110022104000000000000002a0030063807400848095201655801";
@@ -339,7 +375,7 @@ mod tests {
             in_turns: links,
             lanes: list,
             has_turn: true,
-            priority: 0,
+            ..Share::default()
         };
         assert_eq!(hex(&share), "0a04080110021204080110021801");
         let priority = 5;
@@ -348,9 +384,14 @@ mod tests {
         let lane = Lane {
             in_turns: links,
             retries: list,
-            fresh: List::default(),
+            ..Lane::default()
         };
         assert_eq!(hex(&lane), "0a04080110021204080110021a00");
+        let pace = Some(Pace::after(1));
+        assert!(hex(&Lane { pace, ..lane }).ends_with("1a00220408021001"));
+        assert!(hex(&Share { pace, ..share }).ends_with("18012a0408021001"));
+        let (number, round) = (1, 2);
+        assert_eq!(hex(&NextTurn { number, round }), "0901000000000000001002");
         let mut summary = Summary {
             turns: list,
             leased: 2,
@@ -359,7 +400,7 @@ mod tests {
             last_delay: 5,
             granted_end: 6,
             trimmed: 7,
-            redriven: 8,
+            copies: 8,
             other_turns: None,
         };
         assert_eq!(hex(&summary), "0a04080110021002180320042805300638074008");

@@ -16,6 +16,7 @@ use super::records::{Item, Place};
 use super::shares::Loads;
 use super::{due, options};
 use crate::groups::children::links;
+use crate::groups::dead::sweep;
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::partition;
@@ -76,8 +77,8 @@ pub fn forget_items(batch: &mut Batch, place: Place<'_>) -> storage::Result<Curs
     Ok(cursor)
 }
 
-/// Same as [`forget_items`], but also ends the leases and removes the copies. The attempts that
-/// run and the children that are lost get `reason` as their error.
+/// Same as [`forget_items`], but also ends the leases. The attempts that run and the children that
+/// are lost get `reason` as their error. Since version 15 of apply, the caller removes the copies.
 pub fn forget_all(
     batch: &mut Batch,
     at: ApplyContext,
@@ -98,8 +99,9 @@ pub fn forget_all(
     for lease in leases(batch, place)? {
         batch.delete(keys::topics::lease(topic, group, &lease.id.text()));
     }
-    if before.queue.is_some_and(|summary| summary.redriven > 0) {
-        batch.delete_range(partition::all(Kind::Redriven, topic, group, partition));
+    let has_copies = before.queue.is_some_and(|summary| summary.copies > 0);
+    if has_copies && !Feature::JobCopies.is_in(at.apply_version) {
+        batch.delete_range(partition::all(Kind::JobCopy, topic, group, partition));
     }
     Ok(())
 }
@@ -145,7 +147,12 @@ pub fn clear(
         )?;
         let end = Tail::load(batch, topic, partition)?.next;
         if Feature::MissedMessages.is_in(at.apply_version) {
-            cursor.dropped += cursor.open + end.saturating_sub(cursor.next);
+            let ahead = end.saturating_sub(cursor.next.max(cursor.copies_end));
+            cursor.dropped += cursor.open + cursor.copies_ahead() + ahead;
+        }
+        if Feature::JobCopies.is_in(at.apply_version) {
+            record::forget_kinds(batch, &[Kind::JobCopy], &key)?;
+            (cursor.copies, cursor.copy_bytes) = (0, 0);
         }
         record::store(batch, key, &cursor.moved_to(end));
     }
@@ -155,8 +162,8 @@ pub fn clear(
 /// Removes the records of the dead letters at these offsets, whose messages are removed.
 pub fn forget_dead_letters(
     batch: &mut Batch,
-    topic: TopicId,
-    partition: PartitionId,
+    at: ApplyContext,
+    (topic, partition): (TopicId, PartitionId),
     offsets: Range<Offset>,
 ) -> storage::Result<()> {
     let key = |offset| keys::queues::dead_letter(topic, partition, offset);
@@ -164,7 +171,7 @@ pub fn forget_dead_letters(
     // Older builds make no such change, so make it only if there are records.
     let first = batch.scan(&marks, Direction::Forward).next().transpose()?;
     if first.is_some() {
-        batch.delete_range(marks);
+        sweep::remove_letters(batch, at, marks)?;
     }
     Ok(())
 }

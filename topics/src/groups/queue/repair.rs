@@ -18,11 +18,12 @@ use types::queue::GroupOptions;
 
 use super::options;
 use crate::ApplyContext;
+use crate::groups::dead::sweep;
 use crate::groups::record::{self, Cursor};
 use crate::groups::{demand, partition};
 
 /// Returns the commands that repair all groups, in entries with this version of apply.
-pub fn unrepaired(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
+pub fn commands(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
     let mut commands = Vec::new();
     if !Feature::RepairedOptions.is_in(apply_version) {
         return Ok(commands);
@@ -57,11 +58,12 @@ pub fn repair(
         for prefix in [
             keys::topics::messages_prefix(lost),
             keys::topics::tails_prefix(lost),
-            keys::topics::topic_prefix(Kind::DeadLetter, lost),
             keys::meta::last_owned_prefix(lost),
         ] {
             batch.delete_range(KeyRange::prefix(&prefix));
         }
+        let marks = keys::topics::topic_prefix(Kind::DeadLetter, lost);
+        sweep::remove_letters(batch, at, KeyRange::prefix(&marks))?;
     }
     Ok(())
 }

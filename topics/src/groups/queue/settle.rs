@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use storage::{Batch, Read};
+use types::Feature;
 use types::children::ChildState;
 use types::command::{Ack, Nack, Release, Undeliverable};
 use types::history::DeliveryOutcome::{Done, Failed, Released};
@@ -45,7 +46,8 @@ pub fn ack(
 }
 
 /// Marks the offsets up to `upto` as done that the consumer has leased. That includes the expired
-/// lease of `upto` itself, but no messages that wait for their first or for another delivery.
+/// lease of `upto` itself, but no messages that wait for their first or for another delivery. A
+/// consumer without a name has only that lease.
 pub fn ack_upto(
     batch: &mut Batch,
     at: ApplyContext,
@@ -62,7 +64,8 @@ pub fn ack_upto(
              were"
         )));
     }
-    let leased = due::leased(index.batch, place, usize::MAX)?.into_iter();
+    let has_one = command.consumer_id.is_empty() && Feature::OwnLeases.is_in(at.apply_version);
+    let leased = due::leased(index.batch, place, if has_one { 0 } else { usize::MAX })?.into_iter();
     let offsets = leased.map(|(_, offset)| offset).filter(|at| *at < upto);
     let mut leases = BTreeMap::new();
     for offset in offsets.chain([upto]) {

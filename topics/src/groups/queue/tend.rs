@@ -12,6 +12,7 @@ use super::index::{Index, LetGo, RETAINED};
 use super::records::Status;
 use super::{due, options, repair, shares};
 use crate::groups::children::{links, losses};
+use crate::groups::dead::{adoption, sweep};
 use crate::groups::steps::kept;
 use crate::groups::{demand, history};
 use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
@@ -20,8 +21,13 @@ use crate::{ApplyContext, Tail, fetch};
 const EXPIRED: &str = "the lease expired";
 
 /// Tells parents about a partition's lost children. If the group has options and this partition,
-/// also tends that, and trims the group's history.
+/// also tends that, and trims the group's history. A command without a group tends the marks of
+/// dead letters instead.
 pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage::Result<()> {
+    if command.group.is_empty() && Feature::DeadJobs.is_in(at.apply_version) {
+        sweep::step(batch, at)?;
+        return adoption::step(batch, at).map(drop);
+    }
     let place = (command.topic_id, command.group.as_str(), command.partition);
     repair::repair(batch, at, place.0, place.1)?;
     losses::review_next(batch, at, place)?;
@@ -38,9 +44,20 @@ pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage
     Ok(())
 }
 
+/// Returns the commands that bring the records of older versions of apply up to this version.
+pub fn unrepaired(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
+    let mut commands = repair::commands(read, apply_version)?;
+    if Feature::DeadJobs.is_in(apply_version) && !adoption::is_complete(read)? {
+        commands.push(TendGroup::default());
+    }
+    Ok(commands)
+}
+
 /// Returns the commands for all partitions that have to be tended at the lease time `now`.
 pub fn untended(read: &dyn Read, now: LeaseTimeMs) -> storage::Result<Vec<TendGroup>> {
     let mut commands = losses::unreviewed(read)?;
+    let marks = sweep::ranges(read).next().transpose()?;
+    commands.extend(marks.map(|_| TendGroup::default()));
     for (topic_id, group, _) in options::all(read, None)? {
         // A number of partitions of 0 asks for all positions that exist.
         let positions = demand::positions(read, topic_id, 0, &group, None)?;
@@ -69,8 +86,8 @@ impl Index<'_> {
         Ok(tail)
     }
 
-    /// Removes the items whose messages retention has removed. A leased one stays, so that its
-    /// consumer can still acknowledge it.
+    /// Removes the items that retention has left neither a message nor a copy. A leased one stays,
+    /// so that its consumer can still acknowledge it.
     fn trim(&mut self, tail: Tail, max: usize) -> storage::Result<()> {
         let from = self.summary.trimmed.max(self.cursor.committed);
         if from >= tail.earliest {
@@ -145,26 +162,45 @@ impl Index<'_> {
     /// Indexes messages that were appended while the index was behind.
     fn catch_up(&mut self, tail: Tail, max: usize) -> storage::Result<()> {
         self.skip_removed(tail)?;
-        if self.cursor.next == tail.next {
+        let (mut left, mut bytes) = (max, 0);
+        while self.cursor.next < tail.earliest && left > 0 && bytes < TEND_MAX_BYTES {
+            (left, bytes) = (left - 1, bytes + self.add_next_copy(tail)?);
+        }
+        if !(tail.earliest..tail.next).contains(&self.cursor.next) {
             return Ok(());
         }
         let (topic, _, partition) = self.place;
-        let (from, limit) = (self.cursor.next, u32::try_from(max).unwrap_or(u32::MAX));
+        let (from, limit) = (self.cursor.next, u32::try_from(left).unwrap_or(u32::MAX));
         for fetched in fetch::fetch(self.batch, topic, partition, from, limit, TEND_MAX_BYTES)? {
             self.add_next(&fetched.message()?)?;
         }
         Ok(())
     }
 
-    /// Moves the end of the index past the messages that retention removed before they were in it.
+    /// Indexes the first copy that the index has not reached. Returns its size.
+    pub fn add_next_copy(&mut self, tail: Tail) -> storage::Result<usize> {
+        self.skip_removed(tail)?;
+        let (topic, group, partition) = self.place;
+        let copy = fetch::fetch_one(self.batch, (topic, group), partition, self.cursor.next)?;
+        if let Some(copy) = &copy {
+            self.add_next(&copy.message()?)?;
+            self.skip_removed(tail)?;
+        }
+        Ok(copy.map_or(0, |copy| copy.raw().len()))
+    }
+
+    /// Moves the end of the index to the next message or copy that exists.
     pub fn skip_removed(&mut self, tail: Tail) -> storage::Result<()> {
-        kept::forget(self.batch, self.place, &mut self.cursor, 0..tail.earliest)?;
-        if self.cursor.next < tail.earliest {
+        let copy = self.first_copy_ahead(self.cursor.next..tail.earliest)?;
+        let end = copy.unwrap_or(tail.earliest);
+        kept::forget(self.batch, self.place, &mut self.cursor, 0..end)?;
+        let missed = end.saturating_sub(self.cursor.next.max(self.cursor.copies_end));
+        if missed > 0 {
             let cursor = keys::topics::cursor(self.place.0, self.place.1, self.place.2);
             links::review(self.batch, &cursor, RETAINED)?;
         }
-        self.count_missed(tail.earliest.saturating_sub(self.cursor.next));
-        self.cursor.next = self.cursor.next.max(tail.earliest);
+        self.count_missed(missed);
+        self.cursor.next = self.cursor.next.max(end);
         if self.cursor.open == 0 {
             self.cursor.committed = self.cursor.next;
         }

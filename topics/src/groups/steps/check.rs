@@ -12,8 +12,10 @@ use super::stored::{self, Head};
 use crate::check::state::State;
 use crate::fetch;
 use crate::groups::children::{check as children, links};
+use crate::groups::dead::check as dead;
 use crate::groups::queue::check::{cursor_at, item_at};
 use crate::groups::queue::records::Place;
+use crate::groups::queue::unfinished;
 use crate::groups::record::{self, Cursor};
 use crate::groups::segment::Segment;
 
@@ -45,10 +47,16 @@ fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Res
     let is_kept = (cursor.next..cursor.kept_end).contains(&offset);
     let is_known = match cursor.queue {
         _ if is_kept => true,
+        Some(_) if head.dead.is_some() => {
+            unfinished::item(state.read, place, offset)?.is_none_or(|item| item.has_steps)
+        }
         Some(_) => item_at(state, place, offset)?.has_steps,
         None => is_open(state, place, offset)?,
     };
     ensure!(is_known, "the steps of offset {offset} would stay for ever");
+    if let Some(letter) = head.dead {
+        dead::head(state, (place, offset), letter)?;
+    }
     let mut found = Head {
         author: head.author.clone(),
         next_number: head.next_number,
@@ -56,6 +64,8 @@ fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Res
         joins: head.joins.clone(),
         is_cancelled: head.is_cancelled && is_kept,
         letter: head.letter,
+        dead: head.dead,
+        repeats_joins: head.repeats_joins,
         ..Head::default()
     };
     let mut running = BTreeSet::new();

@@ -53,9 +53,15 @@ pub struct Head {
     /// Number of its children whose steps name a dead letter.
     #[prost(uint64, tag = "9")]
     pub dead_children: u64,
-    /// Its own dead letter from before a reset, which can return until the message has ended again.
+    /// Its dead letter from before a reset of version 14 of apply, until that letter is adopted.
     #[prost(message, optional, tag = "10")]
     pub letter: Option<DeadLetterPlace>,
+    /// Its dead letter, until that is redriven or the job ends. See `groups/dead/mod.rs`.
+    #[prost(message, optional, tag = "11")]
+    pub dead: Option<DeadLetterPlace>,
+    /// True if it or a child has been dead or lost since its last delivery.
+    #[prost(bool, tag = "12")]
+    pub repeats_joins: bool,
 }
 
 /// A wait for children. With it, an outcome wakes its parent without a read of the other children.
@@ -78,6 +84,11 @@ pub struct Tally {
 }
 
 impl Head {
+    /// Returns true if the message has no steps, waits or signals.
+    pub fn is_empty(&self) -> bool {
+        self.steps.count == 0 && self.signals.count == 0
+    }
+
     /// Returns a number that no record has.
     pub fn take_number(&mut self) -> u64 {
         self.next_number += 1;
@@ -252,33 +263,37 @@ pub fn without_sender(step: Step) -> Option<Step> {
     })
 }
 
-/// Removes the records of a message that has some, and returns their head.
-pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<Head> {
+/// Removes the records of a message that has some.
+pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<()> {
     let key = head_key(place, offset);
     let head: Head = record::required(batch, &key)?;
     if head.steps.bytes + head.outcome_bytes >= RANGE_FROM_BYTES {
         batch.delete_range(KeyRange::prefix(&key));
-        return Ok(head);
+        return Ok(());
     }
     let pairs = under(batch, &key).collect::<Result<Vec<_>>>()?;
     for (key, _) in pairs {
         batch.delete(key);
     }
-    Ok(head)
+    Ok(())
 }
 
-/// Removes the records of the messages in a range. Returns the number of messages that had some.
+/// Removes the records of the messages in a range, except for those that have a dead letter.
+/// Returns the number of messages that have lost some.
 pub fn forget_range(batch: &mut Batch, place: Place<'_>, mut range: Range<Offset>) -> Result<u64> {
     let mut count = 0;
     while !range.is_empty() {
         let heads = KeyRange::new(head_key(place, range.start), head_key(place, range.end));
         let first = batch.scan(&heads, Direction::Forward).next().transpose()?;
-        let Some((key, _)) = first else {
+        let Some((key, stored)) = first else {
             break;
         };
         let offset = offset_in(&key)?;
-        forget(batch, place, offset)?;
-        (count, range.start) = (count + 1, offset + 1);
+        if record::decode::<Head>(&key, &stored)?.dead.is_none() {
+            forget(batch, place, offset)?;
+            count += 1;
+        }
+        range.start = offset + 1;
     }
     Ok(count)
 }
@@ -297,7 +312,8 @@ pub fn forget_under(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
 }
 
 /// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed. The leases of a
-/// group without options go on, so their steps stay, and cannot commit a second time.
+/// group without options go on, so their steps stay, and cannot commit a second time. Dead jobs stay
+/// too.
 pub fn clear(batch: &mut Batch, at: ApplyContext, topic: TopicId) -> Result<()> {
     let keeps_leased = Feature::LeasedSteps.is_in(at.apply_version);
     let cursors = keys::topics::topic_prefix(Kind::Cursor, topic);
@@ -311,6 +327,9 @@ pub fn clear(batch: &mut Batch, at: ApplyContext, topic: TopicId) -> Result<()> 
                 false => 0,
             };
             record::store(batch, key, &cursor);
+        } else if cursor.dead_lettered > 0 && Feature::DeadJobs.is_in(at.apply_version) {
+            forget_unleased(batch, &key)?;
+            record::forget_kinds(batch, &[Kind::Cancel], &key)?;
         } else if keeps_leased {
             forget_under(batch, &key)?;
         }

@@ -170,7 +170,10 @@ fn conclude(at: ApplyContext, stored: &mut Stored, wait: &mut Step, cause: Cause
         }
         Cause::Timeout => wait.set_state(StepState::TimedOut),
     }
-    wait.children.clear();
+    // A join that has timed out can begin again, so it must differ from a sleep.
+    if wait.state() == StepState::Joined || !Feature::DeadJobs.is_in(at.apply_version) {
+        wait.children.clear();
+    }
     if Feature::SeveralWaits.is_in(at.apply_version) {
         wait.number = stored.head.take_number();
     }

@@ -215,6 +215,7 @@ impl Run {
                     from,
                     bytes: self.bytes(partition, from..earliest),
                     seen: None,
+                    copies_max_bytes: None,
                 };
                 self.apply(|batch, at| retention::retain(batch, at, &command).map(Ok))
                     .unwrap();

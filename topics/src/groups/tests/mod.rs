@@ -5,8 +5,10 @@ mod model;
 
 use std::sync::Arc;
 
+use storage::check::under;
+use storage::keys::Kind;
 use storage::memory::MemoryEngine;
-use storage::{Batch, Durability, Engine, Snapshot};
+use storage::{Batch, Durability, Engine, Op, Pair, Snapshot};
 use types::command::{RouteTarget, RowEvent};
 use types::ids::{PartitionId, TopicId, Version};
 use types::schema::{PayloadMode, RowOp};
@@ -20,7 +22,7 @@ pub const GROUP: &str = "g";
 /// A state, and the log index of the last applied command.
 pub struct World {
     engine: MemoryEngine,
-    index: u64,
+    pub index: u64,
     /// The version of apply of the next commands.
     pub apply_version: u32,
     /// True if the wall time is the lease time. Otherwise it counts the commands.
@@ -39,6 +41,25 @@ impl World {
 
     pub fn snapshot(&self) -> Arc<dyn Snapshot> {
         self.engine.snapshot()
+    }
+
+    /// Returns all records.
+    pub fn pairs(&self) -> Vec<Pair> {
+        let (state, kinds) = (self.snapshot(), Kind::ALL.into_iter());
+        let pairs = kinds.flat_map(|kind| under(&*state, &kind.prefix()));
+        pairs.map(Result::unwrap).collect()
+    }
+
+    /// Returns a copy whose changes do not affect this state.
+    pub fn fork(&self) -> World {
+        let engine = MemoryEngine::new();
+        let ops = Vec::from_iter(
+            self.pairs()
+                .into_iter()
+                .map(|(key, value)| Op::Put { key, value }),
+        );
+        engine.write(&ops, Durability::Flushed).unwrap();
+        World { engine, ..*self }
     }
 
     /// Runs the checker on the state, in which every topic has this number of partitions.

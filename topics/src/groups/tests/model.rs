@@ -314,7 +314,6 @@ impl Model {
     }
 
     pub fn ack_upto(&mut self, partition: u32, upto: u64, by: &str, strict: bool) -> Refusal<u64> {
-        let now = self.now;
         let end = self.part(partition).end;
         if self.part(partition).group.is_none() && upto < end {
             self.part(partition).group = Some(Work::at(0, false));
@@ -334,33 +333,21 @@ impl Model {
             work.next = work.committed;
             return Ok(work.committed);
         }
-        let mut marked = Vec::new();
-        for (offset, state) in work.offsets.clone().range(..=upto) {
-            match state {
-                Offset::Done | Offset::Ready { deliveries: 0, .. } => {}
-                Offset::Ready { releaser, .. } => {
-                    if releaser.as_deref() == Some(by) {
-                        marked.push((*offset, None));
-                    }
-                }
-                Offset::Leased { lease, .. } => {
-                    let holder = &self.leases[lease];
-                    if holder.consumer == by {
-                        marked.push((*offset, None));
-                    } else if holder.expires <= now {
-                        marked.push((*offset, Some(lease.clone())));
-                    }
-                }
+        let offsets = work.offsets.clone();
+        let is_own = |state: &Offset| match state {
+            Offset::Done | Offset::Ready { deliveries: 0, .. } => false,
+            Offset::Ready { releaser, .. } => !by.is_empty() && releaser.as_deref() == Some(by),
+            Offset::Leased { lease, .. } => {
+                self.leases[lease].consumer == by && (!by.is_empty() || self.holds(lease, upto))
             }
-        }
-        if strict && marked.last().is_none_or(|(offset, _)| *offset != upto) {
+        };
+        let own = offsets.range(..=upto).filter(|(_, state)| is_own(state));
+        let marked = Vec::from_iter(own.map(|(offset, _)| *offset));
+        if strict && marked.last() != Some(&upto) {
             return Err(ErrorCode::LeaseLost);
         }
-        for (offset, loser) in marked {
+        for offset in marked {
             self.work(partition).offsets.insert(offset, Offset::Done);
-            if let Some(loser) = loser {
-                self.leases.get_mut(&loser).expect("a known lease").lost = true;
-            }
         }
         let work = self.work(partition);
         work.advance();

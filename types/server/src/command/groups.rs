@@ -258,6 +258,10 @@ pub struct Retain {
     /// messages, the command does nothing. Versions of apply before 13 ignore it.
     #[prost(message, optional, tag = "6")]
     pub seen: Option<PartitionSize>,
+    /// The room that `retention_max_bytes` leaves for the partition's copies of unfinished jobs.
+    /// The oldest copies beyond it are removed.
+    #[prost(uint64, optional, tag = "7")]
+    pub copies_max_bytes: Option<u64>,
 }
 
 /// The size of a partition's messages below an offset.

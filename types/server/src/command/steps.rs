@@ -144,6 +144,34 @@ pub struct Notify {
     /// and false for none of them. It replaces the comparison of `user` with their writers.
     #[prost(bool, optional, tag = "8")]
     pub reaches_ownerless: Option<bool>,
+    /// The work that the leader has needed to pass the jobs of others, on its way to the last job
+    /// that the command reaches. Apply allows a little more.
+    #[prost(uint64, tag = "9")]
+    pub passes: u64,
+    /// True if a cancel may stop at its limit, because another one follows.
+    #[prost(bool, tag = "10")]
+    pub is_part: bool,
+    /// Number of the jobs that the earlier parts have ended. The result includes it.
+    #[prost(uint64, tag = "11")]
+    pub earlier: u64,
+    /// The jobs whose number the client already has. The command is refused if it finds others.
+    #[prost(message, optional, tag = "12")]
+    pub counted: Option<Counted>,
+}
+
+/// Describes the jobs that a [`Notify`] has reached in an open transaction.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Counted {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub jobs: u64,
+    /// The committed ends of the key's partitions: that of the user, and that of no owner.
+    #[prost(uint64, repeated, tag = "2")]
+    pub ends: Vec<Offset>,
+    /// A hash of the jobs below these ends. The others are the transaction's own messages, which
+    /// get their offsets only at its commit.
+    #[prost(fixed64, tag = "3")]
+    pub hash: u64,
 }
 
 /// The signal of a [`Notify`].
@@ -254,10 +282,24 @@ mod tests {
                 name: "n".to_owned(),
                 value: "1".to_owned(),
             }),
-            reaches_ownerless: None,
+            ..Notify::default()
         };
         let frozen = b"\xea\x01\x17\x08\x01\x10\x02\x1a\x01k\x22\x01u\x2a\x01s\x30\x01\
                        \x3a\x06\x0a\x01n\x12\x011";
         assert_eq!(bytes(CommandKind::Notify(notify)), frozen);
+        let counted = Counted {
+            jobs: 1,
+            ends: vec![2, 3],
+            hash: 0,
+        };
+        let part = Notify {
+            passes: 9,
+            is_part: true,
+            earlier: 11,
+            counted: Some(counted),
+            ..Notify::default()
+        };
+        let frozen = b"\x48\x09\x50\x01\x58\x0b\x62\x06\x08\x01\x12\x02\x02\x03";
+        assert_eq!(part.encode_to_vec(), frozen);
     }
 }

@@ -229,4 +229,9 @@ fn the_bytes_of_a_seen_size_are_frozen() {
         ..Retain::default()
     };
     assert_eq!(retain.encode_to_vec(), b"\x32\x04\x08\x01\x10\x02");
+    let with_copies = Retain {
+        copies_max_bytes: Some(0),
+        ..Retain::default()
+    };
+    assert_eq!(with_copies.encode_to_vec(), b"\x38\x00");
 }

@@ -46,7 +46,6 @@ use crate::capacity::reserve::Roles;
 use crate::capacity::share::{Share, Shares};
 use crate::requests::call::{Call, Caller};
 use crate::sql::activity::pid_of;
-use crate::sql::forecast::Forecast;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks, ended_by_dba};
 use crate::sql::write::changes::TakesRounds;
 use crate::sql::write::spills::Spills;
@@ -93,7 +92,6 @@ pub struct OpenTransaction {
     /// The snapshot and the changes of the transaction.
     state: Arc<Batch>,
     changes: sql::Transaction,
-    forecast: Forecast,
     next_ordinal: u32,
     /// Encoded size of the `changes` in memory, in bytes.
     bytes: usize,
@@ -283,7 +281,6 @@ impl OpenTransaction {
     /// continue after an error.
     pub fn roll_back_to(&mut self, name: &str) -> sql::Result<()> {
         let savepoint = self.take_savepoint(name)?;
-        self.forecast.roll_back_to(savepoint.changes.commands);
         if let Some(state) = savepoint.state {
             exclusive(&mut self.state)?.rollback(state);
             self.changes.rollback(savepoint.changes);
@@ -488,7 +485,6 @@ impl OpenTransactions {
             state: Arc::new(Batch::new(Arc::clone(&base))),
             has_snapshot: false,
             changes: sql::Transaction::recording(base, isolation),
-            forecast: Forecast::default(),
             has_run: false,
             next_ordinal: 0,
             bytes: 0,

@@ -98,7 +98,6 @@ impl InTransaction<'_, '_> {
             return Err(ended_by_dba().into());
         }
         if let Some(open) = self.entered.held.as_deref_mut().and_then(Option::as_mut) {
-            open.forecast.expire();
             open.last_query = self.cx.running.text();
             open.last_acts_as = self.cx.running.acts_as();
             open.sequences.remember(&self.cx.call.session.numbers);
@@ -176,7 +175,6 @@ impl InTransaction<'_, '_> {
                 self.evaluate_in(at, open).await
             }
         };
-        open.forecast.follow(&self.cx.statements[at]);
         open.failed = result.is_err();
         if open.failed {
             open.release_failed();
@@ -256,10 +254,8 @@ impl InTransaction<'_, '_> {
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         } else if statement.notifies() {
-            open.forecast.move_to(open.index);
-            let earlier = (&mut open.forecast, Some(&open.changes));
-            let count = steps::count_reached(self.cx, at, &mut evaluated, true, earlier);
-            Box::pin(count).await?;
+            let committed = steps::Committed::Later(&open.changes);
+            Box::pin(steps::count_reached(self.cx, at, &mut evaluated, committed)).await?;
         }
         let Evaluated {
             mut plan,

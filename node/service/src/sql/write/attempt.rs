@@ -31,6 +31,8 @@ impl Committer<'_, '_> {
         let view = service.consensus.planning_view_for(call).await;
         let (view, term) = view.map_err(|failure| unit.failed(failure))?;
         self.stop_if_replayed(unit, &view)?;
+        let parts = self.find_parts(unit, &view);
+        parts.map_err(|error| unit.failed(error))?;
 
         let mut planned = self.plan_on(unit, &view, predicted).await?;
         self.stop_for_need(unit, &mut planned, turn).await?;
@@ -161,6 +163,9 @@ impl Committer<'_, '_> {
         (index, outcome): (LogIndex, Outcome),
         turn: &mut Option<Turn<'_>>,
     ) -> Step<Vec<StatementResult>> {
+        if self.continues_cancel(unit, &planned, &outcome) {
+            return Err(Stop::Outdated);
+        }
         let results = match outcome {
             Outcome::Applied(applied) => {
                 // Release the turn: writers that wait for the same contended key need not wait for

@@ -7,7 +7,6 @@ use storage::{Batch, Snapshot};
 
 use super::spills::Spills;
 use crate::limits::TRANSACTION_MEMORY_MAX_BYTES;
-use crate::sql::forecast::Forecast;
 
 /// A transaction that takes the plans of rounds.
 pub(in crate::sql) trait TakesRounds {
@@ -26,8 +25,6 @@ pub(super) struct UnitChanges<'a> {
     pub transaction: Transaction,
     /// The state that the next statement sees.
     pub state: Arc<dyn Snapshot>,
-    /// `None` before the first signal or cancel.
-    pub forecast: Option<Box<Forecast>>,
     spills: &'a Spills,
     user: &'a str,
     next_ordinal: u32,
@@ -40,7 +37,6 @@ impl<'a> UnitChanges<'a> {
         UnitChanges {
             state: transaction.state(),
             transaction,
-            forecast: None,
             spills,
             user,
             next_ordinal: 0,

@@ -83,7 +83,7 @@ impl Committer<'_, '_> {
     }
 
     /// Returns a hash that distinguishes requests with the same idempotency key.
-    fn request_hash(&self) -> Bytes {
+    pub(super) fn request_hash(&self) -> Bytes {
         // The hash is stored, and is so fast that a password could be guessed from it.
         let mut hash = match self.cx.request.without_passwords(self.cx.statements) {
             Some(rest) => Sha256::new_with_prefix(rest),

@@ -63,20 +63,20 @@ fn the_rich_state_is_sound() {
 #[test]
 fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
     use Kind::*;
-    // The job is a load without rows.
+    // The job is a load without rows. Two keys of the kind Child only say where to search.
     let alone = [
         Meta,
         Audit,
         Job,
         SequencePosition,
         Grant,
-        DeadLetter,
         MessageLimit,
         MessageCount,
         Staged,
         BulkAudit,
         UserSettings,
         LastDrop,
+        Child,
         FileGarbage,
     ];
     assert_eq!(unnoticed(|_, _| None), alone);
@@ -256,7 +256,8 @@ fn rows_that_drop_user_has_left_are_reported() {
 #[test]
 fn steps_and_cancels_are_dropped_with_their_group_or_topic() {
     for statement in [
-        "DROP CONSUMER GROUP 'agents' ON events",
+        "DROP CONSUMER GROUP 'agents' ON events; DROP CONSUMER GROUP 'doomed' ON events;
+         DROP CONSUMER GROUP 'workers' ON events",
         "DROP TOPIC events",
     ] {
         let mut database = rich::rich_database();
@@ -278,6 +279,7 @@ fn options_without_their_group_are_reported() {
             batch.delete_range(KeyRange::prefix(prefix));
         }
         batch.delete_range(KeyRange::prefix(HistoryKeys::new(1, "workers").prefix()));
+        topics::groups::forget_steps(batch, &topic_keys::group(1, "workers")).unwrap();
     });
     let violation = "Queue 00000001776f726b6572730001: group \"workers\" of topic 1 has options, \
                      but no positions";

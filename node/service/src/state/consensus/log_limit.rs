@@ -167,8 +167,10 @@ fn without_effect(
     let mut results = Vec::new();
     for command in commands {
         results.push(match as_cancel(command) {
-            Some(cancel) if !groups::is_redundant_cancel(state, cancel)? => return Ok(None),
-            Some(cancel) => CommandResult::Reached(groups::reached(state, cancel)??),
+            Some(cancel) => match groups::redundant_cancel(state, cancel)? {
+                Some(count) => CommandResult::Reached(count),
+                None => return Ok(None),
+            },
             None => CommandResult::Done,
         });
     }

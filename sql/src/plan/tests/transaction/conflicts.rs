@@ -10,6 +10,7 @@ fn shared() -> Database {
         "CREATE TABLE demo.t (id INT PRIMARY KEY, email TEXT UNIQUE, n INT)",
     );
     database.ok("root", "CREATE TOPIC demo.e");
+    database.ok("root", "CREATE CONSUMER GROUP 'q' ON e");
     database.ok("root", "PUBLISH INTO e (payload) VALUES ('0'), ('1')");
     database.ok("root", "INSERT INTO demo.t VALUES (1, 'a', 0), (2, 'b', 0)");
     database
@@ -94,7 +95,7 @@ fn conflicting_plans_are_rejected() {
         ),
         ("DROP TOPIC e", "CLEAR TOPIC e"),
         ("DROP TOPIC e", "ACK e GROUP 'g' UPTO OFFSET 1"),
-        ("DROP TOPIC e", "RESET CONSUMER GROUP 'g' ON e TO EARLIEST"),
+        ("DROP TOPIC e", "RESET CONSUMER GROUP 'q' ON e TO EARLIEST"),
         (
             "CREATE USER u WITH PASSWORD '12345678'",
             "CREATE USER u WITH PASSWORD '87654321'",

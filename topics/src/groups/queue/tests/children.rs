@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use storage::check::under;
 use storage::keys::Kind;
+use storage::keys::children::{FAMILY, LINK, REVIEW, prefix};
 use types::command::{Ack, Notify, Position, Spawn, Wait};
 use types::limits::STEP_RESULT_MAX_BYTES;
 use types::outcome::{CommandResult, Grant};
@@ -30,7 +31,7 @@ fn family(names: &[&str]) -> (Queue, Grant) {
 }
 
 impl Queue {
-    fn spawn(&mut self, parent: &Grant, name: &str) -> types::Result<CommandResult> {
+    pub fn spawn(&mut self, parent: &Grant, name: &str) -> types::Result<CommandResult> {
         let command = Spawn {
             message: first(parent),
             name: name.to_owned(),
@@ -109,7 +110,10 @@ impl Queue {
 
     fn has_children(&self) -> bool {
         self.world.assert_sound(self.partitions);
-        under(&*self.world.snapshot(), &Kind::Child.prefix()).count() > 0
+        let state = self.world.snapshot();
+        [LINK, FAMILY, REVIEW]
+            .into_iter()
+            .any(|part| under(&*state, &prefix(part)).count() > 0)
     }
 }
 
@@ -152,6 +156,7 @@ fn a_dead_letter_gets_the_last_outcome_of_each_child_since_version_14() {
         ([13, 13], "done failed"),
         ([13, 14], "done done"),
         ([14, 14], "done done"),
+        ([13, 15], "done done"),
     ] {
         let (mut queue, parent) = family(&["a", "b"]);
         queue.world.apply_version = versions[0];
@@ -164,7 +169,7 @@ fn a_dead_letter_gets_the_last_outcome_of_each_child_since_version_14() {
         queue.redrive_letter(1);
         queue.finish_next("2");
         let is_rewritten = queue.world.snapshot().get(&mark()).unwrap() != before;
-        assert_eq!(is_rewritten, versions[1] == 13);
+        assert_eq!(is_rewritten, versions[1] != 14);
         queue.redrive_letter(0);
         assert_eq!(queue.resume(&["a", "b"]), expected);
         assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 0);
@@ -200,7 +205,7 @@ fn a_redriven_child_revives_its_parent_unless_that_has_gone_on() {
                 queue.redrive_letter(0);
                 queue.release_all(parent);
             },
-            "failed",
+            "waiting",
         ),
         (
             |queue, parent| {
@@ -237,20 +242,26 @@ fn a_redriven_child_revives_its_parent_unless_that_has_gone_on() {
 }
 
 #[test]
-fn a_purge_removes_the_outcomes_beside_a_dead_letter() {
-    let (mut queue, parent) = family(&["a", "b"]);
-    queue.nack(reject(&parent)).unwrap();
-    queue.finish_next("1");
-    queue.reject_next();
-    assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 6);
-    queue.purge_kind("ann", Kind::DeadLetter);
-    queue.purge_kind("ann", Kind::Message);
-    assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 0);
+fn a_purge_removes_the_outcomes_of_a_dead_job() {
+    for (apply_version, records) in [(14, 6), (15, 2)] {
+        let (mut queue, parent) = family(&["a", "b"]);
+        queue.world.apply_version = apply_version;
+        queue.nack(reject(&parent)).unwrap();
+        queue.finish_next("1");
+        queue.reject_next();
+        assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), records);
+        for kind in [Kind::Child, Kind::Step, Kind::DeadLetter, Kind::Message] {
+            queue.purge_kind("ann", kind);
+        }
+        assert_eq!(queue.count(Kind::DeadLetter, super::DEAD.topic_id), 0);
+        queue.assert_no_steps();
+    }
 }
 
 #[test]
-fn a_cancel_that_may_miss_a_family_behind_those_of_others_is_refused() {
+fn in_version_14_a_cancel_that_may_miss_a_family_behind_those_of_others_is_refused() {
     let mut queue = Queue::new(1, &with_dead_letters());
+    queue.world.apply_version = 14;
     for writer in std::iter::once("ann").chain(["bob"; NOTIFY_PASSED_MAX]) {
         queue.write("", writer, b"x");
         let parent = queue.claim(1).unwrap();
@@ -272,12 +283,13 @@ fn a_cancel_that_may_miss_a_family_behind_those_of_others_is_refused() {
 }
 
 #[test]
-fn the_families_of_others_hide_no_unfinished_job_and_none_of_its_children() {
+fn in_version_14_the_families_of_others_hide_no_unfinished_job_and_none_of_its_children() {
     let options = GroupOptions {
         user_signals: true,
         ..with_dead_letters()
     };
     let mut queue = Queue::new(1, &options);
+    queue.world.apply_version = 14;
     for _ in 0..=NOTIFY_PASSED_MAX {
         queue.write("", "bob", b"x");
         let parent = queue.claim(1).unwrap();
@@ -338,7 +350,7 @@ fn a_cancel_reaches_the_children_of_the_jobs_of_its_key_that_have_ended() {
         [3, 4]
     );
     queue.redrive_letter(0);
-    assert_eq!(queue.resume(&["a"]), "cancelled");
+    assert_eq!(queue.claim(1), None);
 }
 
 #[test]

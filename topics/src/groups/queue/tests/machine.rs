@@ -118,7 +118,8 @@ impl Machine {
             }
             Step::Redrive => self.redrive(),
             Step::Retain(count) => {
-                let from = self.model.floor;
+                // Retention has no effect on the jobs of a queue.
+                let from = self.queue.tail().earliest;
                 let earliest = (from + count).min(self.model.senders.len() as u64);
                 let state = self.queue.world.snapshot();
                 let all = fetch::fetch(&*state, TOPIC, 0, from, u32::MAX, usize::MAX).unwrap();
@@ -132,7 +133,6 @@ impl Machine {
                 };
                 self.queue
                     .run(|batch, at| retention::retain(batch, at, &command));
-                self.model.floor = earliest;
             }
             Step::Arrange(options) => {
                 self.queue.arrange(&options);
@@ -383,7 +383,6 @@ impl Machine {
         for (offset, ..) in &self.model.dead[self.redriven..] {
             self.model.open.push(Open {
                 offset: *offset,
-                is_redriven: true,
                 ..Open::default()
             });
         }
@@ -419,7 +418,7 @@ proptest! {
         }
         machine.queue.world.assert_sound(1);
         prop_assert!(machine.model.open.is_empty(), "{:?}", machine.model.open);
-        for kind in [Kind::QueueIndex, Kind::Deadline, Kind::Redriven] {
+        for kind in [Kind::QueueIndex, Kind::Deadline, Kind::JobCopy] {
             prop_assert_eq!(machine.queue.count(kind, TOPIC), 0, "{:?}", kind);
         }
         prop_assert_eq!(groups::leases(&*machine.queue.world.snapshot(), usize::MAX).unwrap(), 0);

@@ -1,7 +1,11 @@
 //! Tests queues with examples, and with random commands against a model.
 
+mod cancels;
 mod children;
+mod copies;
+mod dead_jobs;
 mod examples;
+mod exhaustive;
 mod history;
 mod machine;
 mod model;
@@ -10,6 +14,7 @@ mod safety;
 mod shares;
 mod signals;
 mod steps;
+mod turns;
 
 use prost::Message as _;
 use storage::keys::{self, Kind};

@@ -17,7 +17,6 @@ pub struct Open {
     pub leased_until: Option<LeaseTimeMs>,
     pub not_before: LeaseTimeMs,
     pub error: String,
-    pub is_redriven: bool,
 }
 
 #[derive(Default)]
@@ -25,7 +24,6 @@ pub struct Model {
     pub options: GroupOptions,
     /// The user and the key of every message, by offset.
     pub senders: Vec<Sender>,
-    pub floor: Offset,
     /// The offset after the highest that was delivered.
     pub granted_end: Offset,
     /// The open messages, in the order that their keys must keep.
@@ -67,10 +65,6 @@ impl Model {
             .count() as u64
     }
 
-    fn exists(&self, open: &Open) -> bool {
-        open.offset >= self.floor || open.is_redriven
-    }
-
     fn sender(&self, offset: Offset) -> Sender {
         self.senders[usize::try_from(offset).unwrap()]
     }
@@ -96,8 +90,7 @@ impl Model {
         ready.map(|open| open.offset).collect()
     }
 
-    /// Sets the options. A new index learns the key of a message that retention has removed only
-    /// from its chain. The first message of a key stays the first if deliveries have reached it.
+    /// Sets the options. The first message of a key stays the first if deliveries have reached it.
     pub fn arrange(&mut self, options: GroupOptions) {
         let mut seen = BTreeSet::new();
         let offsets = self.open.iter().map(|open| open.offset);
@@ -105,12 +98,6 @@ impl Model {
             .filter(|at| seen.insert(self.sender(*at)) && *at < self.granted_end)
             .filter(|_| self.options.ordered_by_key)
             .collect();
-        let keeps_chains = self.options.ordered_by_key && options.ordered_by_key;
-        for open in self.open.clone() {
-            if !self.exists(&open) && !keeps_chains {
-                self.senders[usize::try_from(open.offset).unwrap()] = ("", "");
-            }
-        }
         self.options = options;
         self.open.sort_by_key(|open| {
             (
@@ -130,16 +117,11 @@ impl Model {
     pub fn retry_at(&mut self, offset: Offset, at: LeaseTimeMs) {
         let open = self.get(offset);
         (open.leased_until, open.not_before) = (None, at);
-        let open = open.clone();
-        if !self.exists(&open) {
-            self.dropped += 1;
-            self.remove(offset);
-        }
     }
 
     pub fn give_up(&mut self, offset: Offset) {
         let open = self.get(offset).clone();
-        if self.options.dead_letter.is_some() && self.exists(&open) {
+        if self.options.dead_letter.is_some() {
             self.dead.push((offset, open.deliveries, open.error));
         } else {
             self.dropped += 1;
@@ -157,17 +139,8 @@ impl Model {
         self.options.backoff_after_ms(deliveries)
     }
 
-    /// Removes the messages that no longer exist, and ends the expired leases.
+    /// Ends the expired leases.
     pub fn tend(&mut self, now: LeaseTimeMs) {
-        let before = self.open.len();
-        let open = std::mem::take(&mut self.open).into_iter();
-        let stays = |open: &Open| open.leased_until.is_some() || self.exists(open);
-        self.open = open.filter(stays).collect();
-        self.dropped += (before - self.open.len()) as u64;
-        if self.open.len() < before {
-            // A lane whose ready messages were all removed has lost its place.
-            self.passed_by.clear();
-        }
         let ends = self.open.iter();
         let ends = ends.filter_map(|open| Some((open.leased_until?, open.offset)));
         let expired: BTreeSet<_> = ends.filter(|(until, _)| *until <= now).collect();

@@ -26,22 +26,24 @@ fn both_kinds(messages: usize) -> [Queue; 2] {
 }
 
 impl Queue {
-    fn tail(&self) -> fetch::Tail {
+    pub fn tail(&self) -> fetch::Tail {
         fetch::tail(&*self.world.snapshot(), TOPIC, 0).unwrap()
     }
 
+    /// Removes messages as `retention_max_bytes` does if it leaves no room for copies.
     fn retain(&mut self, earliest: Offset) {
         let command = Retain {
             topic_id: TOPIC,
             from: self.tail().earliest,
             earliest,
+            copies_max_bytes: Some(0),
             ..Retain::default()
         };
         self.run(|batch, at| retention::retain(batch, at, &command));
         self.tend();
     }
 
-    fn dropped(&self) -> u64 {
+    pub fn dropped(&self) -> u64 {
         let state = self.world.snapshot();
         self.position().dropped(&*state, self.tail()).unwrap()
     }

@@ -1,9 +1,11 @@
 //! Signals and cancels, and random commands around them. The checker runs after each command.
 
 use proptest::prelude::*;
+use storage::Batch;
 use storage::keys::Kind;
 use types::ErrorCode;
 use types::command::{Extend, NO_TABLE, Notify, Position, RouteTarget, RowEvent, Signal};
+use types::ids::Version;
 use types::outcome::{CommandResult, Grant};
 use types::partition::partition_of;
 use types::queue::{FairBy, GroupOptions};
@@ -13,8 +15,9 @@ use super::examples::{later, of, ordered};
 use super::steps::{first, reject, with_dead_letters};
 use super::{LEASE_MS, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
+use crate::groups::{self, Reach};
 use crate::limits::{CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_READ_MAX_BYTES, SIGNALS_MAX};
-use crate::{append, groups};
+use crate::{ApplyContext, append};
 
 /// Returns a cancel of the key `a`, which `boss` sends for `ann`.
 pub fn cancel() -> Notify {
@@ -46,11 +49,26 @@ fn with_messages(options: &GroupOptions, count: usize) -> Queue {
 
 impl Queue {
     pub fn notify(&mut self, mut command: Notify) -> types::Result<u64> {
-        command.partitions = self.partitions;
-        let count = groups::reached(&*self.world.snapshot(), &command).unwrap();
+        let reach = self.reach(&command)?;
+        (command.partitions, command.passes) = (self.partitions, reach.passes);
         let result = self.checked(|batch, at| groups::notify(batch, at, &command))?;
-        assert_eq!(Ok(result), count.clone().map(CommandResult::Reached));
-        count
+        assert_eq!(result, CommandResult::Reached(reach.count()));
+        Ok(reach.count())
+    }
+
+    /// Searches as the leader does.
+    pub fn reach(&self, command: &Notify) -> types::Result<Reach> {
+        let command = Notify {
+            partitions: self.partitions,
+            ..command.clone()
+        };
+        let at = ApplyContext {
+            version: Version::default(),
+            lease_time: self.now,
+            wall_time: 0,
+            apply_version: self.world.apply_version,
+        };
+        groups::reach(&mut Batch::new(self.world.snapshot()), at, &command).unwrap()
     }
 
     /// Appends a message with the key `a`.
@@ -190,6 +208,7 @@ fn signals_beyond_their_limits_are_refused() {
     assert_eq!(too_many.code, ErrorCode::ValueTooLarge);
 
     let mut queue = Queue::new(1, &ordered());
+    queue.world.apply_version = 14;
     queue.write("", "bob", &vec![0; NOTIFY_READ_MAX_BYTES]);
     queue.write("", "ann", b"x");
     let too_far = queue.notify(signal("ok", "1")).unwrap_err();
@@ -197,12 +216,13 @@ fn signals_beyond_their_limits_are_refused() {
 }
 
 #[test]
-fn a_user_passes_few_messages_of_others() {
+fn a_user_passes_few_messages_of_others_in_version_14() {
     let options = GroupOptions {
         user_signals: true,
         ..ordered()
     };
     let mut queue = Queue::new(1, &options);
+    queue.world.apply_version = 14;
     for _ in 0..NOTIFY_PASSED_MAX {
         queue.write("", "bob", b"x");
     }
@@ -211,7 +231,13 @@ fn a_user_passes_few_messages_of_others() {
         needs_user_signals: true,
         ..cancel()
     };
-    let too_far = queue.notify(as_user).unwrap_err();
+    let as_user = Notify {
+        partitions: 1,
+        ..as_user
+    };
+    let too_far = queue
+        .checked(|batch, at| groups::notify(batch, at, &as_user))
+        .unwrap_err();
     assert_eq!(too_far.code, ErrorCode::ValueTooLarge);
     assert_eq!(queue.notify(cancel()), Ok(1));
 }
@@ -306,6 +332,8 @@ fn a_purge_erases_the_signals_that_a_user_has_sent_to_others() {
         (true, Kind::Step),
     ] {
         let mut queue = with_messages(&with_dead_letters(), 1);
+        // Only the marks of earlier versions have steps.
+        queue.world.apply_version -= u32::from(purged == Kind::DeadLetter);
         let mut grant = queue.claim(1).unwrap();
         for _ in 0..2 {
             assert_eq!(queue.notify(signal("ok", "1")), Ok(1));

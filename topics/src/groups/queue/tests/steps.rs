@@ -130,6 +130,7 @@ impl Queue {
         self.run(|batch, at| groups::redrive(batch, at, &command));
     }
 
+    /// Removes messages as `retention_max_bytes` does if it leaves no room for copies.
     pub fn remove_below(&mut self, earliest: Offset) {
         let tail = fetch::tail(&*self.world.snapshot(), TOPIC, 0).unwrap();
         let removed = fetch::fetch(&*self.world.snapshot(), TOPIC, 0, 0, u32::MAX, usize::MAX);
@@ -142,6 +143,7 @@ impl Queue {
             earliest,
             bytes: removed.map(|fetched| fetched.raw().len() as u64).sum(),
             seen: None,
+            copies_max_bytes: Some(0),
         };
         self.run(|batch, at| retention::retain(batch, at, &command));
     }
@@ -164,7 +166,7 @@ impl Queue {
                 Kind::Child => purge::child(batch, at, user, &key),
                 Kind::DeadLetter => purge::dead_letter(batch, user, &key),
                 Kind::Delivery => purge::delivery(batch, user, &key),
-                Kind::Redriven => purge::redriven(batch, at, user, &key),
+                Kind::JobCopy => purge::job_copy(batch, at, user, &key),
                 _ => purge::message(batch, at, user, &key),
             });
         }
@@ -297,15 +299,15 @@ fn an_idle_group_is_removed_with_its_steps() {
 }
 
 #[test]
-fn steps_go_with_a_dead_letter_and_return_with_it() {
+fn the_steps_of_a_dead_job_outlive_its_message() {
     let mut queue = Queue::new(1, &with_dead_letters());
     queue.append(0, "ann", "a");
     let grant = queue.claim(1).unwrap();
     queue.store(first(&grant), "z", "1").unwrap();
     queue.store(first(&grant), "a", "2").unwrap();
     queue.nack(reject(&grant)).unwrap();
-    queue.assert_no_steps();
     queue.remove_below(1);
+    queue.clear_topic();
     queue.redrive_letter(0);
     let again = queue.claim(1).unwrap();
     queue.store(first(&again), "m", "3").unwrap();

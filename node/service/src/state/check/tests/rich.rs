@@ -112,6 +112,7 @@ pub fn rich_database() -> Database {
     database.search_indexes();
     database.steps_and_cancels();
     database.dead_family();
+    database.job_copy();
     crate::files::bucket::tests::add_records(&mut database);
     database.records_without_statements();
     database
@@ -215,8 +216,12 @@ impl Database {
 
     /// Leases messages of the first topic, and returns the id of the lease.
     pub fn claim(&mut self, group: &str, limit: u32) -> String {
+        self.claim_in(1, group, limit)
+    }
+
+    fn claim_in(&mut self, topic_id: u32, group: &str, limit: u32) -> String {
         let claim = CommandKind::Claim(Claim {
-            topic_id: 1,
+            topic_id,
             group: group.to_owned(),
             partitions: 1,
             start: Some(Position::Earliest(true).into()),
@@ -283,7 +288,7 @@ impl Database {
             sender: "root".to_owned(),
             needs_user_signals: true,
             signal,
-            reaches_ownerless: None,
+            ..Notify::default()
         };
         let commands = [
             CommandKind::StoreStep(StoreStep {
@@ -323,6 +328,21 @@ impl Database {
         ));
         // Only a group with an unfinished message has records that depend on its options.
         self.claim("doomed", 1);
+    }
+
+    /// Adds a job whose message CLEAR TOPIC has removed while it was dead.
+    fn job_copy(&mut self) {
+        self.run(
+            "CREATE TOPIC cleared; PUBLISH INTO cleared VALUES ('k', '1');
+             CREATE CONSUMER GROUP 'late' ON cleared WITH (dead_letter = 'dead')",
+        );
+        let catalog = self.planner.engine().catalog();
+        let topic = catalog.topic_qualified(&*self.state(), "demo.cleared");
+        let lease = self.claim_in(topic.unwrap().unwrap().record.id, "late", 1);
+        self.run(&format!(
+            "NACK cleared GROUP 'late' LEASE '{lease}' WITH (reject = true);
+             CLEAR TOPIC cleared; REDRIVE dead GROUP 'late'; PUBLISH INTO cleared VALUES ('k', '2')"
+        ));
     }
 
     /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, the

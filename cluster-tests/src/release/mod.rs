@@ -100,13 +100,21 @@ impl Release {
 
     /// Runs one of its scripts, and returns the answers.
     pub async fn run(&self, cluster: &Cluster, script: &str) -> String {
-        script::run(cluster, &self.text(script)).await
+        script::run(cluster, &self.upgraded(script)).await
+    }
+
+    /// Returns a script after the changelog's step for a group that RESET has created.
+    fn upgraded(&self, script: &str) -> String {
+        self.text(script).replace(
+            "RESET CONSUMER GROUP 'reset' ON app.jobs TO 4",
+            "ACK app.jobs GROUP 'reset' UPTO OFFSET 3",
+        )
     }
 
     /// Same as [`Release::run`] for a cluster that still has a member of the release. Leaves out
     /// the paragraphs with [`UPGRADE_STEP`], which this build accepts only after the upgrade.
     pub async fn run_during_upgrade(&self, cluster: &Cluster, script: &str) -> String {
-        let text = self.text(script);
+        let text = self.upgraded(script);
         let paragraphs = text.split("\n\n");
         let kept: Vec<&str> = paragraphs.filter(|it| !it.contains(UPGRADE_STEP)).collect();
         script::run(cluster, &kept.join("\n")).await

@@ -82,7 +82,8 @@ async fn row_security_hides_earlier_messages_until_it_is_disabled() {
             .await;
         assert_eq!(count(&own, &own.alice, "out").await, 2);
         let reset = own.sql("RESET CONSUMER GROUP 'mine' ON {ns}.out TO LATEST");
-        own.alice.ok(&reset).await;
+        let consume = own.sql("CONSUME FROM {ns}.out GROUP 'mine'");
+        own.alice.ok(&format!("{consume}; {reset}")).await;
     }
 }
 

@@ -227,7 +227,7 @@ async fn outcomes_reach_a_dead_letter_and_only_failures_are_reopened() {
 #[tokio::test]
 async fn a_parent_learns_that_its_child_was_removed() {
     let (own, mut parent) = family().await;
-    let retention = "ALTER TOPIC {ns}.tasks SET RETENTION WITH (retention_seconds = 1)";
+    let retention = "ALTER TOPIC {ns}.tasks SET RETENTION WITH (retention_max_bytes = 1)";
     let drop_topic = format!("DROP TOPIC {{ns}}.tasks; {TASKS}");
     for (removal, cause) in [
         ("CLEAR TOPIC {ns}.tasks", "clear"),
@@ -321,8 +321,7 @@ async fn only_the_worker_of_a_child_gives_its_outcome() {
 #[tokio::test]
 async fn invalid_spawns_joins_and_results_change_nothing() {
     let (own, parent) = family().await;
-    own.given(&["RESET CONSUMER GROUP 'plain' ON {ns}.tasks TO EARLIEST"])
-        .await;
+    own.given(&["CONSUME FROM {ns}.tasks GROUP 'plain'"]).await;
     let child = parent.child("a").await;
     parent.ok("STEP {job} NAME 'step' RESULT '1'").await;
     let large = json!("x".repeat(MIB - 1)).to_string();

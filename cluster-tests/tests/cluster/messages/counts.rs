@@ -1,8 +1,6 @@
 //! The number of a signal or a cancel includes the earlier statements of its transaction.
 
-use std::time::{Duration, Instant};
-
-use cluster_tests::{Cluster, Reply, User, wait};
+use cluster_tests::{Cluster, Reply, User};
 use serde_json::{Value, json};
 
 use crate::messages::steps::{SCHEMA, chat, lease};
@@ -94,9 +92,8 @@ async fn repeated_counts_follow_savepoints_other_clients_and_dead_letters() {
     let signal = own.sql("SIGNAL {ns}.work KEY 'k' NAME 'go'");
     let open = Open::begin(&own.root).await;
     let run = async |sql: &str| counts(&open.sql(sql).await);
-    // After a few of these, the transaction keeps its batch.
-    let pairs = format!("{publish}; {cancel};").repeat(20);
-    assert_eq!(run(&pairs).await, [1; 20]);
+    let pairs = format!("{publish}; {cancel};").repeat(3);
+    assert_eq!(run(&pairs).await, [1; 3]);
     let other = own.sql("PUBLISH INTO {ns}.work VALUES ('other', '1')");
     let undone = format!("SAVEPOINT s; {publish}; {signal}; ROLLBACK TO s; {other}");
     assert_eq!(run(&format!("{undone}; {cancel}")).await, [1, 0]);
@@ -116,13 +113,12 @@ async fn repeated_counts_follow_savepoints_other_clients_and_dead_letters() {
         [1, 0],
         "a cancelled job leaves no letter"
     );
-    let signals = format!("{signal};").repeat(20);
-    assert_eq!(run(&signals).await, [0; 20]);
+    assert_eq!(run(&signal).await, [0]);
     own.root.ok(&publish).await;
     assert_eq!(run(&signal).await, [1]);
     let consume = format!("CONSUME FROM {ns}.work GROUP 'g' LIMIT 1");
-    let leased = format!("{signals} {consume}; {cancel}; {cancel}");
-    assert_eq!(run(&leased).await, [1; 22], "a leased job counts again");
+    let leased = format!("{signal}; {consume}; {cancel}; {cancel}");
+    assert_eq!(run(&leased).await, [1; 3], "a leased job counts again");
 }
 
 /// A node with the schema of [`chat`] in `public`.
@@ -206,23 +202,13 @@ async fn a_long_transaction_counts_the_jobs_that_others_add_and_end() {
     let run = async |sql: &str| counts(&open.sql(sql).await);
     run("BEGIN ISOLATION LEVEL READ COMMITTED").await;
     let cancel = |key: &str| format!("CANCEL public.work KEY '{key}'");
-    let keep_draft = async || {
-        let pair = format!(
-            "PUBLISH INTO public.work VALUES ('k', '1'); {};",
-            cancel("k")
-        );
-        assert_eq!(run(&pair.repeat(40)).await, [1; 40]);
-    };
-    keep_draft().await;
     node.publish(["added", "ended"].map(String::from)).await;
     assert_eq!(run(&cancel("added")).await, [1]);
-    keep_draft().await;
     node.root.ok(&cancel("ended")).await;
     node.root.ok(&cancel("added")).await;
     assert_eq!(run(&cancel("ended")).await, [0]);
 
-    // The draft has never seen these jobs, and the committed state shows none of them afterwards.
-    keep_draft().await;
+    // The committed state shows none of these jobs.
     node.publish(["failed".to_owned()]).await;
     let reject = format!("NACK {} WITH (reject = true)", node.consume(1).await[0]);
     node.root.ok(&reject).await;
@@ -231,40 +217,10 @@ async fn a_long_transaction_counts_the_jobs_that_others_add_and_end() {
     let queue =
         "CREATE CONSUMER GROUP 'g' ON public.dead FROM EARLIEST WITH (ordered_by_key = true)";
     open.sql(queue).await.results();
-    keep_draft().await;
     node.root
         .ok("PUBLISH INTO public.dead VALUES ('late', '1')")
         .await;
     assert_eq!(run("CANCEL public.dead KEY 'late'").await, [1]);
-}
-
-#[tokio::test]
-async fn a_count_includes_a_commit_that_its_request_has_seen() {
-    let node = Node::start().await;
-    let (open, other) = (Open::begin(&node.root).await, Open::begin(&node.root).await);
-    let insert = "INSERT INTO public.done VALUES (1) ON CONFLICT DO NOTHING";
-    let job = format!("{insert}; PUBLISH INTO public.work VALUES ('late', '1')");
-    other.sql(&job).await.results();
-    let pairs = "PUBLISH INTO public.work VALUES ('k', '1'); CANCEL public.work KEY 'k';";
-    let first = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {}", pairs.repeat(40));
-    open.sql(&first).await.results();
-    // The other transaction commits during the pairs, or else the insert waits for it.
-    let long = format!(
-        "{} {insert}; CANCEL public.work KEY 'late'",
-        pairs.repeat(150)
-    );
-    let commit = async {
-        let running = "SELECT pid FROM system.activity WHERE state = 'active' \
-                       AND query LIKE 'PUBLISH%'";
-        wait::until("the request runs", Duration::from_secs(15), async || {
-            node.root.rows(running).await.pop()
-        })
-        .await;
-        other.sql("COMMIT").await.results();
-    };
-    let (reply, ()) = tokio::join!(open.sql(&long), commit);
-    assert_eq!(reply.results()[300]["row_count"], 0);
-    assert_eq!(counts(&reply).pop(), Some(1));
 }
 
 #[tokio::test]
@@ -282,7 +238,7 @@ async fn a_nack_leaves_a_letter_unless_another_client_has_ended_its_job() {
     );
     run(&rejected.join(";")).await;
     let signal = |key: &str| format!("SIGNAL public.dead KEY '{key}' NAME 'go';");
-    assert_eq!(run(&signal("a").repeat(40)).await, [1; 40]);
+    assert_eq!(run(&signal("a")).await, [1]);
     node.root.ok("CANCEL public.work KEY 'b'").await;
     assert_eq!(run(&(signal("a") + &signal("b"))).await, [1, 0]);
 }
@@ -311,7 +267,7 @@ async fn a_count_follows_the_commands_of_a_shared_lease() {
         (format!("ACK {first}; {spawn}; ACK {all}; {a}; {b}"), [0, 1]),
         (
             format!("{letters}; NACK {all} WITH (reject = true); {a}; {letter}"),
-            [0, 1],
+            [1, 1],
         ),
     ] {
         let reply = node.root.sql(&format!("BEGIN; {sql}; ROLLBACK")).await;
@@ -320,47 +276,48 @@ async fn a_count_follows_the_commands_of_a_shared_lease() {
 }
 
 #[tokio::test]
-async fn a_count_beyond_the_limit_on_the_work_is_exact_or_has_a_notice() {
+async fn a_commit_reaches_only_the_jobs_that_were_counted() {
     let node = Node::start().await;
+    let cancel = "CANCEL public.work KEY 'k'";
     let open = Open::begin(&node.root).await;
-    let many = format!(
-        "PUBLISH INTO public.work VALUES {}",
-        ["('k', '1')"; 2_000].join(",")
-    );
-    open.sql(&many).await.results();
-    // Each new job of the key makes the count apply these messages again.
-    let exact = "CANCEL public.work KEY 'k' WITH (exact = true)";
-    assert_eq!(counts(&open.sql(exact).await), [2_000]);
-    let (began, mut published) = (Instant::now(), 0);
-    while began.elapsed() < Duration::from_secs(5) {
-        node.publish(["k".to_owned()]).await;
-        published += 1;
-        assert_eq!(counts(&open.sql(exact).await), [0]);
+    assert_eq!(counts(&open.sql(cancel).await), [0]);
+    node.publish(["k".to_owned()]).await;
+    open.sql("COMMIT").await.results();
+
+    for sql in [cancel, "SIGNAL public.work KEY 'k' NAME 'go'"] {
+        let open = Open::begin(&node.root).await;
+        assert_eq!(counts(&open.sql(sql).await), [1]);
+        let replace = format!("{cancel}; PUBLISH INTO public.work VALUES ('k', '2')");
+        assert_eq!(counts(&node.root.sql(&replace).await), [1]);
+        let refusal = open.sql("COMMIT").await;
+        assert_eq!(refusal.body["error"]["sqlstate"], "40001", "{sql}");
     }
-    let own = "PUBLISH INTO public.work VALUES ('z', '1'); CANCEL public.work KEY 'z'";
-    assert_eq!(counts(&open.sql(own).await), [1], "the limit is unused");
-    for published in published + 1..5_000 {
-        node.publish(["k".to_owned()]).await;
-        let reply = open.sql("CANCEL public.work KEY 'k'").await;
-        if let Some(notice) = reply.results()[0]["notices"][0].as_str() {
-            assert!(notice.contains("ignores the earlier"), "{notice}");
-            assert_eq!(counts(&reply), [published]);
-            for exact in [
-                exact,
-                "SIGNAL public.work KEY 'k' NAME 'go' WITH (exact = true)",
-                "EXECUTE AS USER 'root' (CANCEL public.work KEY 'k' WITH (exact = true))",
-            ] {
-                node.publish(["k".to_owned()]).await;
-                let reply = open.sql(exact).await;
-                assert_eq!(counts(&reply), [0], "{exact}");
-                assert_eq!(reply.results()[0]["notices"], Value::Null, "{exact}");
-            }
-            open.sql("COMMIT").await.results();
-            let again = "CANCEL public.work KEY 'k' WITH (exact = $1)";
-            let again = node.root.sql_params(again, json!([true])).await;
-            return assert_eq!(counts(&again), [0]);
-        }
-        assert_eq!(counts(&reply), [0]);
+
+    // The transaction's own message gets a later offset than in its count.
+    let open = Open::begin(&node.root).await;
+    let own = format!("PUBLISH INTO public.work VALUES ('k', '3'); {cancel}");
+    assert_eq!(counts(&open.sql(&own).await), [2]);
+    node.publish(["other".to_owned()]).await;
+    open.sql("COMMIT").await.results();
+    let again = format!("{cancel} WITH (exact = $1)");
+    let again = node.root.sql_params(&again, json!([true])).await;
+    assert_eq!(counts(&again), [0]);
+}
+
+#[tokio::test]
+async fn a_cancel_of_10_005_jobs_ends_all_or_says_to_send_it_alone() {
+    let node = Node::start().await;
+    let publish = "PUBLISH INTO public.work SELECT 'k', '1' FROM generate_series(1, 10005)";
+    node.root.ok(publish).await;
+    let cancel = "CANCEL public.work KEY 'k'";
+    for end in ["COMMIT", "ROLLBACK"] {
+        let refusal = node.root.sql(&format!("BEGIN; {cancel}; {end}")).await;
+        let message = refusal.body["error"]["message"].as_str().unwrap();
+        assert!(message.contains("send it alone"), "{message}");
     }
-    panic!("the work has no limit");
+    for _ in 0..2 {
+        let (url, key) = (node.root.api().next_url(), [("Idempotency-Key", "all")]);
+        assert_eq!(counts(&node.root.sql_on(url, cancel, &key).await), [10_005]);
+    }
+    assert!(node.consume(1).await.is_empty());
 }

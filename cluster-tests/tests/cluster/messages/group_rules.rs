@@ -48,8 +48,8 @@ async fn start_applies_only_to_a_group_without_a_position() {
     let body = json!({"topic_id": jobs.topic, "group_id": "default", "timeout_seconds": 0});
     assert_eq!(
         agent.consume(body).await.offsets(),
-        [0; 0],
-        "a new group must start at the end of the partition"
+        [0, 1, 2],
+        "a new group must start at the oldest message"
     );
 
     // The first request has already set the position of the group, although there was no message.

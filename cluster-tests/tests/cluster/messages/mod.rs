@@ -8,6 +8,7 @@ mod cron;
 mod deliveries;
 mod group_rules;
 pub mod groups;
+mod job_rules;
 mod queues;
 mod retention;
 mod seed;

@@ -16,7 +16,7 @@ const [BATCH, ROUNDS] = [10_000, 15];
 test("a million messages do not slow down the page of their topic", async (t) => {
   const db = new Client(URLS, { namespace: "public", timeoutSeconds: 120 });
   for (const [topic, size] of Object.entries(SIZES)) {
-    await db.sql(`CREATE TOPIC ${topic}; RESET CONSUMER GROUP 'behind' ON ${topic} TO EARLIEST`);
+    await db.sql(`CREATE TOPIC ${topic}; CONSUME FROM ${topic} GROUP 'behind'`);
     for (let done = 0; done < size; done += BATCH) {
       await db.sql(`PUBLISH INTO ${topic} (payload)
         SELECT n::text FROM generate_series(${done + 1}, ${Math.min(done + BATCH, size)}) s (n)`);

@@ -18,8 +18,9 @@ use crate::ApplyContext;
 use crate::groups::children::letters::{self, mark_key};
 use crate::groups::queue::dead_letters::return_steps;
 use crate::groups::queue::index::Index;
+use crate::groups::queue::options::options;
 use crate::groups::queue::records::Item;
-use crate::groups::queue::repair::indexed_options;
+use crate::groups::queue::repair::has_index;
 use crate::groups::queue::unfinished;
 use crate::groups::record::{self, Group};
 use crate::groups::steps::stored::{Head, head_key};
@@ -102,9 +103,11 @@ fn adopt(batch: &mut Batch, at: ApplyContext, mut letter: Letter) -> Result<()> 
     };
     let (origin, message) = (&original.origin, original.message()?);
     let place = (origin.topic_id, origin.group.as_str(), origin.partition);
-    let options = indexed_options(batch, place.0, place.1)?;
-    let has_job =
-        has_group(batch, letter.place)? && !purges::is_unfinished(batch, &message.author()?)?;
+    // A group that is being created has its options, but no index yet.
+    let options = options(batch, place.0, place.1)?;
+    let has_job = has_index(batch, place.0, place.1)?
+        && has_group(batch, letter.place)?
+        && !purges::is_unfinished(batch, &message.author()?)?;
     let Some(options) = options.filter(|_| has_job) else {
         letter.mark.job = Some(DeadJob {
             partition: origin.partition,

@@ -98,7 +98,7 @@ pub fn remove_unindexed(batch: &mut Batch, topic: TopicId, group: &str) -> stora
 }
 
 /// A group has an index in all partitions, or in none.
-fn has_index(read: &dyn Read, topic: TopicId, group: &str) -> storage::Result<bool> {
+pub fn has_index(read: &dyn Read, topic: TopicId, group: &str) -> storage::Result<bool> {
     let cursor: Option<Cursor> = record::load(read, &keys::topics::cursor(topic, group, 0))?;
     Ok(cursor.is_some_and(|cursor| cursor.queue.is_some()))
 }

@@ -143,7 +143,7 @@ impl Ledger {
             (CommandKind::Notify(notify), _) => return self.notify(commit, notify),
             (CommandKind::Reset(reset), _) => {
                 self.families.reset(reset);
-                self.reset(&*commit.before, reset);
+                self.reset(commit, reset);
             }
             (CommandKind::Redrive(redrive), _) => return self.redrive(commit, redrive),
             _ => {}
@@ -266,7 +266,8 @@ impl Ledger {
         }
     }
 
-    fn reset(&mut self, before: &dyn Read, reset: &ResetGroup) {
+    fn reset(&mut self, commit: &Commit, reset: &ResetGroup) {
+        let before = &*commit.before;
         let (topic, open) = (reset.topic_id, pending(before, reset.topic_id));
         let is_queue = groups::options(before, topic, &reset.group)
             .unwrap()
@@ -280,6 +281,15 @@ impl Ledger {
                 Position::Latest(_) => tail.next,
                 Position::Offset(offset) => offset,
                 Position::Timestamp(at) => fetch::offset_at(before, topic, partition, at).unwrap(),
+            };
+            let to = reset.to.as_ref().unwrap().get();
+            let has_copies = is_queue
+                && position == tail.earliest
+                && matches!(to, Position::Earliest(_) | Position::Timestamp(_));
+            let after = groups::position(&*commit.after, topic, &reset.group, partition).unwrap();
+            let position = match after.filter(|_| has_copies) {
+                Some(after) => after.committed.min(position),
+                None => position,
             };
             for offset in 0..tail.next {
                 let id = (topic, reset.group.clone(), partition, offset);

@@ -64,6 +64,7 @@ fn the_rich_state_is_sound() {
 fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
     use Kind::*;
     // The job is a load without rows. Two keys of the kind Child only say where to search.
+    // A dead job without its head has ended, and its letter and listing are removed later.
     let alone = [
         Meta,
         Audit,
@@ -72,6 +73,7 @@ fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
         Grant,
         MessageLimit,
         MessageCount,
+        Step,
         Staged,
         BulkAudit,
         UserSettings,

@@ -66,9 +66,6 @@ pub const COPY_COST_BYTES: usize = 8 * KIB;
 pub const COPIES_DROP_MAX: usize = 10_000;
 /// Their size. Beyond: as for [`COPIES_DROP_MAX`].
 pub const COPIES_DROP_MAX_BYTES: u64 = 64 * MIB as u64;
-/// Number of unfinished messages in a row behind which retention looks for finished ones, to make
-/// room for copies. Beyond: the oldest copies are removed instead.
-pub const RETENTION_LOOKAHEAD_MAX: u64 = 1_000;
 
 // ---- Steps, signals and cancels ---------------------------------------------------------------
 

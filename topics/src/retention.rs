@@ -14,7 +14,7 @@ use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::{copies, removal};
 use crate::groups::steps::stored::clear as clear_steps;
-use crate::limits::{COPY_COST, COPY_COST_BYTES, RETENTION_LOOKAHEAD_MAX};
+use crate::limits::{COPY_COST, COPY_COST_BYTES};
 use crate::{ApplyContext, Tail, chain, message, owners};
 
 /// The retention limits of a partition.
@@ -25,6 +25,8 @@ pub struct RetentionLimits {
     /// Maximum size of all messages and copies in stored bytes. The oldest messages are removed
     /// until the rest fits, and then the oldest copies.
     pub max_bytes: Option<u64>,
+    /// True while apply makes no copies, because some members lack its version 15.
+    pub lacks_copies: bool,
 }
 
 /// Returns the command that removes the messages beyond the limits. None if there are none.
@@ -54,12 +56,15 @@ pub fn due(
         }),
         copies_max_bytes: None,
     };
-    let queues = copies::cursors(read, (topic, partition))?;
+    let queues = match limits.lacks_copies {
+        true => Vec::new(),
+        false => copies::cursors(read, (topic, partition))?,
+    };
     let max_bytes = limits.max_bytes.unwrap_or(u64::MAX);
     let copy_bytes: u64 = queues.iter().map(|(_, cursor)| cursor.copy_bytes).sum();
-    // The size of the partition with its copies after the cut, and after all scanned messages.
-    let (mut total, mut scanned_total) = (tail.bytes + copy_bytes, tail.bytes + copy_bytes);
-    let (mut scanned_bytes, mut is_complete) = (0, true);
+    // The size of the partition with its copies, and the copies that its messages would need.
+    let (mut total, mut needed) = (tail.bytes + copy_bytes, copies::needed(&queues, tail));
+    let mut is_complete = true;
     let messages = (!tail.is_empty()).then(|| read.scan(&range, Direction::Forward));
     for (offset, pair) in (tail.earliest..).zip(messages.into_iter().flatten()) {
         if *scan_left == 0 {
@@ -74,34 +79,29 @@ pub fn due(
         }
         // Message times do not decrease within a partition, so all later messages are younger.
         let is_due = match limits.oldest {
-            _ if tail.bytes.saturating_sub(scanned_bytes) > max_bytes => true,
+            _ if tail.bytes.saturating_sub(cut.bytes) > max_bytes => true,
             Some(oldest) => message::decode(&key, &stored)?.wall_time < oldest,
             None => false,
         };
-        if !is_due && (total <= max_bytes || offset - cut.earliest == RETENTION_LOOKAHEAD_MAX) {
+        if !is_due && total <= max_bytes {
             break;
         }
-        let bytes = stored.len() as u64;
-        let copies = copies::count_unfinished(read, (topic, partition), &queues, offset)?;
-        let copies = if message::is_erased(&stored) {
-            0
-        } else {
-            copies
-        };
-        scanned_bytes += bytes;
-        scanned_total = (scanned_total + copies * bytes).saturating_sub(bytes);
-        // Finished messages give way to the copies of unfinished ones.
-        if is_due || scanned_total < total {
-            let count = (offset + 1 - cut.earliest) as usize;
-            let blocks = (scanned_bytes - cut.bytes) as usize / COPY_COST_BYTES;
-            *scan_left = scan_left.saturating_sub(queues.len() * (count + blocks) * COPY_COST);
-            (cut.earliest, cut.bytes, total) = (offset + 1, scanned_bytes, scanned_total);
+        let unfinished = copies::count_unfinished(read, (topic, partition), &queues, offset)?;
+        let copies = unfinished * u64::from(!message::is_erased(&stored));
+        // Finished messages give way to copies, even if unfinished ones come before them.
+        if !is_due && copies > 0 && needed >= tail.next - offset {
+            break;
         }
+        let (bytes, blocks) = (stored.len() as u64, 1 + stored.len() / COPY_COST_BYTES);
+        *scan_left = scan_left.saturating_sub(queues.len() * blocks * COPY_COST);
+        (cut.earliest, cut.bytes) = (offset + 1, cut.bytes + bytes);
+        total = (total + copies * bytes).saturating_sub(bytes);
+        needed = needed.saturating_sub(unfinished);
     }
     let left = tail.bytes.saturating_sub(cut.bytes);
     // The next round may remove further messages.
     let room = max_bytes.saturating_sub(if is_complete { left } else { 0 });
-    cut.copies_max_bytes = (total - left > room).then_some(room);
+    cut.copies_max_bytes = (total.saturating_sub(left) > room).then_some(room);
     Ok((cut.earliest > cut.from || cut.copies_max_bytes.is_some()).then_some(cut))
 }
 

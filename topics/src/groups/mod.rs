@@ -84,7 +84,8 @@ pub use children::links::forget_group as forget_children;
 pub use children::spawn::spawn;
 pub use claim::claim;
 pub use claimed::releases_by_claim;
-pub use dead::redrive::{ended_letter, has_job, redrive};
+pub use dead::adoption::check_conversion;
+pub use dead::redrive::{copy_needed, ended_letter, has_job, redrive};
 pub use dead::sweep::remove_letters;
 pub use deadline::next_deadline;
 pub use demand::{Demand, demand, has_turn};
@@ -95,6 +96,7 @@ pub use history::{forget_under as forget_history, timings};
 pub use idle::{expire, is_use_record_due, record_use, unused};
 pub use nack::nack;
 pub use queue::arrange::arrange;
+pub use queue::copies::unfinished_bytes;
 pub use queue::jobs::{Job, jobs};
 pub use queue::notify::{
     Cancelled, Reach, cancelled, leased_jobs, notify, reach, redundant_cancel, too_many_jobs,

@@ -88,6 +88,7 @@ fn run(
     match (options.as_ref().filter(|_| is_queue), partition) {
         (Some(options), _) => {
             if keeps_dead_jobs {
+                adoption::check_near_end(batch)??;
                 adoption::finish(batch, at)?;
             }
             for (partition, offset) in &mut targets {

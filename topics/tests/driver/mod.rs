@@ -172,6 +172,7 @@ impl Driver {
         let bounds = retention::RetentionLimits {
             oldest: words.find("older").map(|ms: i64| ms * 1_000),
             max_bytes: words.find("bytes"),
+            lacks_copies: false,
         };
         let mut scan_left = words.get("scan", usize::MAX);
         let snapshot = self.engine.snapshot();

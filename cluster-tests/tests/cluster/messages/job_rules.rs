@@ -113,6 +113,40 @@ async fn a_dead_job_ends_with_its_cancel_or_its_group() {
 }
 
 #[tokio::test]
+async fn a_dead_letter_stays_while_its_topic_has_no_room() {
+    let own = Own::new().await;
+    own.given(&[
+        "CREATE TOPIC {ns}.dead; CREATE TOPIC {ns}.work",
+        "CREATE CONSUMER GROUP 'g' ON {ns}.work WITH (dead_letter = '{ns}.dead')",
+        "PUBLISH INTO {ns}.work SELECT 'k', to_json(repeat('x', 1000)) FROM generate_series(1, 5)",
+    ])
+    .await;
+    let settle = async |verb: &str, options: &str| {
+        let leased = own
+            .agent
+            .rows(&own.sql("CONSUME FROM {ns}.work GROUP 'g'"))
+            .await;
+        let lease = leased[0]["lease_id"].as_str().unwrap();
+        let statement = format!("{verb} {{ns}}.work GROUP 'g' LEASE '{lease}' {options}");
+        own.agent.ok(&own.sql(&statement)).await;
+        offsets(&leased)
+    };
+    settle("NACK", "WITH (reject = true)").await;
+    own.given(&[
+        "CLEAR TOPIC {ns}.work",
+        "ALTER TOPIC {ns}.work SET RETENTION WITH (retention_max_bytes = 4000)",
+    ])
+    .await;
+    let redrive = async || own.root.ok(&own.sql("REDRIVE {ns}.dead")).await["message"].clone();
+    let first = "Returned 3 message(s); 2 stay until their topic has room for them within its \
+                 retention_max_bytes";
+    assert_eq!(redrive().await, first);
+    assert_eq!(settle("ACK", "").await, json!(["0", "1", "2"]));
+    assert_eq!(redrive().await, "Returned 2 message(s)");
+    assert_eq!(settle("ACK", "").await, json!(["3", "4"]));
+}
+
+#[tokio::test]
 async fn a_key_can_have_several_values_and_a_priority_must_be_a_number() {
     let own = Own::new().await;
     own.given(&[

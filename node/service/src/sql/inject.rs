@@ -193,6 +193,22 @@ impl SystemFacts for ClusterFacts {
         topics::groups::has_job(read, mark)
     }
 
+    fn copy_needed(&self, read: &dyn Read, mark: &[u8]) -> storage::Result<Option<PartitionId>> {
+        topics::groups::copy_needed(read, mark)
+    }
+
+    fn unfinished_bytes(
+        &self,
+        read: &dyn Read,
+        of: (TopicId, PartitionId),
+    ) -> storage::Result<u64> {
+        topics::groups::unfinished_bytes(read, of)
+    }
+
+    fn check_conversion(&self, read: &dyn Read) -> storage::Result<types::Result<()>> {
+        topics::groups::check_conversion(read)
+    }
+
     fn started_at(&self) -> WallTimeUs {
         self.started_at
     }

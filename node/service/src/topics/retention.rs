@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use sql::{Catalog, Found};
 use storage::Snapshot;
 use topics::retention::{self, RetentionLimits};
+use types::Feature;
 use types::command::{Command, CommandKind, Envelope, Retain};
 use types::ids::{PartitionId, TopicId, WallTimeUs};
 use types::schema::Topic;
@@ -44,7 +45,8 @@ impl TopicService {
         if pauses(raft.since_wall_jump()) {
             return Ok(true);
         }
-        let look = move || look(&catalog, &state, now, after);
+        let lacks_copies = raft.common_apply_version() < Some(Feature::JobCopies.version());
+        let look = move || look(&catalog, &state, (now, lacks_copies), after);
         let DueMessages {
             due,
             seen_all,
@@ -77,7 +79,7 @@ pub(crate) fn first_cut(
     state: &Arc<dyn Snapshot>,
     now: WallTimeUs,
 ) -> storage::Result<Option<Envelope>> {
-    Ok(look(catalog, state, now, None)?
+    Ok(look(catalog, state, (now, false), None)?
         .due
         .into_iter()
         .map(cut)
@@ -103,7 +105,7 @@ struct DueMessages {
 fn look(
     catalog: &Catalog,
     state: &Arc<dyn Snapshot>,
-    now: WallTimeUs,
+    (now, lacks_copies): (WallTimeUs, bool),
     after: Progress,
 ) -> storage::Result<DueMessages> {
     let mut found = DueMessages {
@@ -115,6 +117,10 @@ fn look(
     for topic in catalog.all_topics(&**state)? {
         let Some(bounds) = bounds(&topic.record, now) else {
             continue;
+        };
+        let bounds = RetentionLimits {
+            lacks_copies,
+            ..bounds
         };
         let mut cuts = Vec::new();
         for partition in 0..topic.record.partitions {
@@ -153,6 +159,7 @@ fn bounds(topic: &Topic, now: WallTimeUs) -> Option<RetentionLimits> {
             .retention_seconds
             .map(|seconds| now.saturating_sub(age_us(seconds))),
         max_bytes: topic.retention_max_bytes,
+        lacks_copies: false,
     };
     (bounds != RetentionLimits::default()).then_some(bounds)
 }

@@ -103,6 +103,25 @@ pub trait SystemFacts: Send + Sync {
         Ok(true)
     }
 
+    /// Returns the partition of that job, if it needs a copy of its message to return.
+    fn copy_needed(&self, _read: &dyn Read, _mark: &[u8]) -> storage::Result<Option<PartitionId>> {
+        Ok(None)
+    }
+
+    /// Returns the approximate size of a partition's unfinished jobs.
+    fn unfinished_bytes(
+        &self,
+        _read: &dyn Read,
+        _of: (TopicId, PartitionId),
+    ) -> storage::Result<u64> {
+        Ok(0)
+    }
+
+    /// Returns `OVERLOADED` while many dead letters of earlier releases wait for their conversion.
+    fn check_conversion(&self, _read: &dyn Read) -> storage::Result<types::Result<()>> {
+        Ok(Ok(()))
+    }
+
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
 

@@ -1,6 +1,7 @@
 //! Plans REDRIVE, which returns dead letters to the groups that failed.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use sql_catalog::answer::Answer;
@@ -12,7 +13,7 @@ use sql_syntax::statement::Redrive;
 use storage::keys::{Kind, queues as keys, topics};
 use storage::{Direction, KeyRange, Pair, Read, purges};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
-use types::ids::{Offset, PartitionId};
+use types::ids::{Offset, PartitionId, TopicId};
 use types::queue::DeadLetterMark;
 use types::schema::{Role, Topic};
 
@@ -40,6 +41,8 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         context.unexpected(Reason::Search),
         context.planner.engine().facts(),
     );
+    facts.check_conversion(&read)??;
+    let (mut used, mut too_large) = (BTreeMap::new(), 0);
     for pair in marks(context, &topic, partition, &offsets)? {
         work::step(1)?;
         let (key, stored) = pair?;
@@ -58,9 +61,10 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         work::step_over(mark.bytes as usize)?;
         // The marks of many letters are removed after the letters. Apply checks the purge again.
         let letter = topics::message(topic.id, partition, offset);
-        if read.get(&letter)?.is_none()
-            || purges::is_unfinished(&read, &facts.author(&read, &letter)?)?
-        {
+        let Some(size) = read.get(&letter)?.map(|stored| stored.len() as u64) else {
+            continue;
+        };
+        if purges::is_unfinished(&read, &facts.author(&read, &letter)?)? {
             continue;
         }
         if !existing.contains(&(mark.topic_id, mark.group)) || !facts.has_job(&read, &key)? {
@@ -70,6 +74,10 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         has_more = letters.len() + taken == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
         if has_more {
             break;
+        }
+        if !take_room(context, &mut used, (mark.topic_id, &key), size)? {
+            too_large += 1;
+            continue;
         }
         bytes += mark.bytes;
         last.clone_from(&key);
@@ -93,6 +101,8 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
     let count = letters.len();
     let mut message = vec![format!("Returned {count} message(s)")];
     message.extend((orphans > 0).then(|| format!("{orphans} belong to groups that were dropped")));
+    let waiting = "stay until their topic has room for them within its retention_max_bytes";
+    message.extend((too_large > 0).then(|| format!("{too_large} {waiting}")));
     let first = if taken > 0 { "commit and " } else { "" };
     message.extend(has_more.then(|| format!("more are left, so {first}run the statement again")));
     let answer = Answer::changed(message.join("; "), count as u64, None);
@@ -108,6 +118,34 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
         &message[0],
     );
     Ok(draft.into_plan(answer)?)
+}
+
+/// Returns false if retention would remove a job of this topic, once the letter with this mark has
+/// returned. Otherwise adds the size of its job to `used`, which has the size of each partition.
+fn take_room(
+    context: &Context<'_>,
+    used: &mut BTreeMap<(TopicId, PartitionId), u64>,
+    (topic, mark): (TopicId, &[u8]),
+    size: u64,
+) -> Result<bool> {
+    let (read, facts) = (
+        context.unexpected(Reason::Search),
+        context.planner.engine().facts(),
+    );
+    let found = context.catalog().topic_by_id(&read, topic)?;
+    let Some(max_bytes) = found.and_then(|found| found.record.retention_max_bytes) else {
+        return Ok(true);
+    };
+    let Some(partition) = facts.copy_needed(&read, mark)? else {
+        return Ok(true);
+    };
+    let used = match used.entry((topic, partition)) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(new) => new.insert(facts.unfinished_bytes(&read, (topic, partition))?),
+    };
+    let fits = *used + size <= max_bytes;
+    *used += if fits { size } else { 0 };
+    Ok(fits)
 }
 
 /// Returns the records of the selected dead letters that were not returned yet.

@@ -1,7 +1,7 @@
 //! Turns the dead letters of entries before version 15 of apply into dead jobs.
 //!
 //! The marks of such letters have the steps of their jobs, and no listing. The leader converts them
-//! in the order of their keys. A command that needs dead jobs does not wait for that.
+//! in the order of their keys. A command that needs dead jobs converts the last ones itself.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ use storage::{Batch, Direction, KeyRange, Read, Result, purges};
 use types::children::{Child, DeadLetterPlace};
 use types::queue::{DeadJob, DeadLetterMark};
 use types::steps::Step;
+use types::{Error, ErrorCode};
 
 use super::letter::{self, Letter, Original, place_of};
 use crate::ApplyContext;
@@ -80,7 +81,31 @@ pub fn step(batch: &mut Batch, at: ApplyContext) -> Result<bool> {
     Ok(is_complete)
 }
 
-/// Converts all marks that are left.
+/// Returns `OVERLOADED` while more marks are left than one command may convert.
+pub fn check_near_end(read: &dyn Read) -> Result<types::Result<()>> {
+    let marks = rest(read)?;
+    let mut marks = (marks.iter()).flat_map(|marks| read.scan(marks, Direction::Forward));
+    Ok(match marks.nth(TEND_MAX).transpose()? {
+        Some(_) => Err(in_progress()),
+        None => Ok(()),
+    })
+}
+
+/// Same as [`check_near_end`], for a planner. The conversion begins with version 15 of apply.
+pub fn check_conversion(read: &dyn Read) -> Result<types::Result<()>> {
+    match read.get(&prefix(ADOPT))? {
+        Some(_) => check_near_end(read),
+        None => Ok(Ok(())),
+    }
+}
+
+/// Returns the error for a command that has to wait for the conversion.
+pub fn in_progress() -> Error {
+    let message = "the dead letters from before the upgrade are being indexed; try again";
+    Error::new(ErrorCode::Overloaded, message)
+}
+
+/// Converts all marks that are left. [`check_near_end`] limits their number.
 pub fn finish(batch: &mut Batch, at: ApplyContext) -> Result<()> {
     while !step(batch, at)? {}
     Ok(())

@@ -7,7 +7,7 @@ use storage::{Batch, Read, Result, purges};
 use types::Feature;
 use types::children::DeadLetterPlace;
 use types::command::{DeadLetterId, Redrive};
-use types::ids::Offset;
+use types::ids::{Offset, PartitionId};
 
 use super::adoption;
 use super::letter::{self, Letter, Original};
@@ -61,6 +61,16 @@ pub fn has_job(read: &dyn Read, mark: &[u8]) -> Result<bool> {
         Some(letter) if letter.mark.job.is_some() => Ok(letter.job(read)?.is_some()),
         _ => adoption::has_group(read, place),
     }
+}
+
+/// Returns the partition of a letter's job, if the job needs a copy of its message to return.
+pub fn copy_needed(read: &dyn Read, mark: &[u8]) -> Result<Option<PartitionId>> {
+    let Some(Original { origin, .. }) = Original::load(read, letter::place_of(mark)?)? else {
+        return Ok(None);
+    };
+    let floor = Tail::load(read, origin.topic_id, origin.partition)?.earliest;
+    let is_needed = origin.offset < floor && !dead_letters::is_pending(read, &origin)?;
+    Ok(is_needed.then_some(origin.partition))
 }
 
 fn place_in(command: &Redrive, id: DeadLetterId) -> DeadLetterPlace {

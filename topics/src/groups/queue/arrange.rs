@@ -47,6 +47,7 @@ fn run(
     let options = options.ok_or_else(|| invalid("the group has no options"))?;
     // A child that the new index delivers again must find its parent, even if that is dead.
     if Feature::DeadJobs.is_in(at.apply_version) {
+        adoption::check_near_end(batch)??;
         adoption::finish(batch, at)?;
     }
     let key = keys::topics::group(topic, group);
@@ -101,8 +102,8 @@ fn run(
 
 fn too_many() -> CommandFailure {
     invalid(format!(
-        "the group has more than {ARRANGE_MAX} unacknowledged messages before the last one that it \
-         was delivered; let its consumers catch up, or reset it"
+        "the group has more than {ARRANGE_MAX} unfinished messages that retention has removed, or \
+         that are older than its last delivery; let its consumers catch up first"
     ))
 }
 

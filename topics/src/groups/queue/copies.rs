@@ -36,6 +36,27 @@ pub fn cursors(
     Ok(all)
 }
 
+/// Returns the number of copies that the [`cursors`] would need for all messages of their partition.
+pub fn needed(queues: &[(String, Cursor)], tail: Tail) -> u64 {
+    let of_queue = |(_, cursor): &(String, Cursor)| {
+        let copied = cursor.queue.map_or(0, |summary| summary.copies);
+        let fresh = tail.next.saturating_sub(cursor.next.max(tail.earliest));
+        cursor.open.saturating_sub(copied) + fresh
+    };
+    queues.iter().map(of_queue).sum()
+}
+
+/// Returns the approximate size of a partition after retention has removed all finished messages.
+pub fn unfinished_bytes(read: &dyn Read, partition: (TopicId, PartitionId)) -> Result<u64> {
+    let (queues, tail) = (
+        cursors(read, partition)?,
+        Tail::load(read, partition.0, partition.1)?,
+    );
+    let copies: u64 = queues.iter().map(|(_, cursor)| cursor.copy_bytes).sum();
+    let messages = needed(&queues, tail).min(tail.len());
+    Ok(copies + messages * tail.bytes.div_ceil(tail.len().max(1)))
+}
+
 /// Returns the number of the [`cursors`] whose queues have not finished a message.
 pub fn count_unfinished(
     read: &dyn Read,

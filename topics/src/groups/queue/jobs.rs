@@ -11,7 +11,7 @@ use types::{Error, ErrorCode};
 
 use super::notify::still_indexing;
 use super::records::Status;
-use super::search::{Rules, item_at, search};
+use super::search::{Excess, Rules, item_at, search};
 use crate::fetch::{self, Fetched};
 use crate::groups::failure::{CommandFailure, into_result};
 use crate::groups::record;
@@ -46,12 +46,13 @@ pub fn jobs(read: &dyn Read, cancel: &Notify) -> Result<types::Result<Vec<Job>>>
 }
 
 fn list(read: &dyn Read, cancel: &Notify) -> std::result::Result<Vec<Job>, CommandFailure> {
-    let rules = Rules::of(APPLY_VERSION, NOTIFY_PASSES_MAX);
+    let mut rules = Rules::of(APPLY_VERSION, NOTIFY_PASSES_MAX);
+    rules.only_lists = true;
     let (mut groups, mut jobs) = (search(read, cancel, rules)?, Vec::new());
     groups.retain(|group| group.options.ordered_by_key);
     if groups
         .iter()
-        .any(|group| group.is_cut_off || group.has_more_found)
+        .any(|group| group.is_cut_off || group.has_more_found || group.excess == Some(Excess::Dead))
     {
         let message = "too many messages wait under this key to list them; try again when the \
                        group has caught up";

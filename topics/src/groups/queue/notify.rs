@@ -261,8 +261,7 @@ fn find(
 ) -> Result<Vec<Search>, CommandFailure> {
     let is_cancel = command.signal.is_none();
     if is_cancel && Feature::DeadJobs.is_in(at.apply_version) && !adoption::step(batch, at)? {
-        let message = "the dead letters from before the upgrade are being indexed; try again";
-        return Err(Error::new(ErrorCode::Overloaded, message).into());
+        return Err(adoption::in_progress().into());
     }
     let mut groups = search(batch, command, Rules::of(at.apply_version, passes_max))?;
     let has_found = groups.iter().any(|search| !search.roots().is_empty());

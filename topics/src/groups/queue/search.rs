@@ -38,6 +38,8 @@ pub struct Rules {
     /// The number of the jobs of others that it may pass in each list. None before version 15 of
     /// apply, where a search has one limit for all jobs, and finds no dead ones.
     passes_max: Option<u64>,
+    /// True for SHOW JOBS, to which the size of a dead job makes no difference.
+    pub only_lists: bool,
 }
 
 impl Rules {
@@ -45,6 +47,7 @@ impl Rules {
         Rules {
             prefers_waits: Feature::KeptSteps.is_in(apply_version),
             passes_max: (Feature::WholeCancels.is_in(apply_version)).then_some(passes_max),
+            only_lists: false,
         }
     }
 }
@@ -263,10 +266,13 @@ impl Search {
             let letter = Letter::load(read, record::decode(&key, &stored)?)?.ok_or_else(damaged)?;
             let prefix = key.get(..root_end).ok_or_else(damaged)?.to_vec();
             let offset = prefix.last_chunk().map_or(0, |of| u64::from_be_bytes(*of));
-            self.taken[Excess::Dead as usize].add(1, letter.mark.bytes as usize);
+            let can_return = letter.can_return(read)?;
+            let is_ended = can_return && !self.rules.only_lists;
+            let bytes = if is_ended { letter.mark.bytes } else { 0 };
+            self.taken[Excess::Dead as usize].add(1, bytes as usize);
             self.dead.push(Listed {
                 letter: letter.place,
-                root: (letter.can_return(read)?).then_some((chain.place.2, offset)),
+                root: can_return.then_some((chain.place.2, offset)),
                 is_root: key == keys::children::member(&prefix, chain.place, offset),
                 chain: chain.number,
                 prefix,

@@ -15,6 +15,7 @@ use crate::{fetch, groups};
 const ALL: RetentionLimits = RetentionLimits {
     oldest: Some(i64::MAX),
     max_bytes: None,
+    lacks_copies: false,
 };
 
 impl Queue {
@@ -32,8 +33,8 @@ impl Queue {
     fn room_for(&self, messages: u64) -> RetentionLimits {
         let tail = self.tail();
         RetentionLimits {
-            oldest: None,
             max_bytes: Some(tail.bytes / tail.len() * messages),
+            ..RetentionLimits::default()
         }
     }
 
@@ -93,6 +94,43 @@ fn finished_messages_give_way_to_sleeping_jobs() {
     assert_eq!(queue.drain(), [0, 1]);
 }
 
+/// Returns a queue with 30 sleeping jobs, and 20 finished messages after them.
+fn sleepers_first() -> Queue {
+    let mut queue = with_keys(&[]);
+    (10..40).for_each(|key| queue.add_sleeper(&key.to_string()));
+    for _ in 0..20 {
+        queue.append(0, "ann", "cc");
+        assert_eq!(queue.drain().len(), 1);
+    }
+    queue
+}
+
+#[test]
+fn many_sleeping_jobs_are_copied_in_steps() {
+    let mut queue = sleepers_first();
+    let limit = queue.room_for(40);
+    let due = |queue: &Queue| retention::due(&*queue.world.snapshot(), TOPIC, 0, limit, &mut 50);
+    while let Some(command) = due(&queue).unwrap() {
+        assert!(command.earliest - command.from <= 5, "{command:?}");
+        queue.run(|batch, at| retention::retain(batch, at, &command));
+    }
+    assert_eq!((queue.tail().len(), queue.dropped()), (10, 0));
+    queue.now += 1_000;
+    assert_eq!(queue.drain(), Vec::from_iter(0..30));
+}
+
+#[test]
+fn before_version_15_only_the_excess_is_removed() {
+    let mut queue = sleepers_first();
+    queue.world.apply_version = 14;
+    let (limit, lacks_copies) = (queue.room_for(48), true);
+    queue.keep_within(RetentionLimits {
+        lacks_copies,
+        ..limit
+    });
+    assert_eq!(queue.tail().earliest, 2);
+}
+
 #[test]
 fn unfinished_jobs_beyond_the_limit_are_dropped_the_oldest_first() {
     for (is_old, is_indexed) in [(true, true), (false, true), (true, false), (false, false)] {
@@ -104,7 +142,11 @@ fn unfinished_jobs_beyond_the_limit_are_dropped_the_oldest_first() {
             queue.world.apply_version = 15;
         }
         let oldest = ALL.oldest.filter(|_| is_old);
-        queue.keep_within(RetentionLimits { oldest, max_bytes });
+        queue.keep_within(RetentionLimits {
+            oldest,
+            max_bytes,
+            ..ALL
+        });
         assert_eq!(queue.tail().earliest, if is_old { 5 } else { 3 });
         assert_eq!((queue.drain(), queue.dropped()), (vec![3, 4], 3));
     }

@@ -455,7 +455,7 @@ impl Family {
     fn retain(&mut self, topic: TopicId) {
         let limits = RetentionLimits {
             oldest: Some(i64::MAX),
-            max_bytes: None,
+            ..RetentionLimits::default()
         };
         let due = retention::due(&*self.world.snapshot(), topic, 0, limits, &mut 1_000);
         if let Some(command) = due.unwrap() {

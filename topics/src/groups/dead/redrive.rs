@@ -16,7 +16,7 @@ use crate::groups::queue::index::Index;
 use crate::groups::queue::records::Item;
 use crate::groups::queue::repair::indexed_options;
 use crate::groups::queue::unfinished::is_ahead;
-use crate::groups::steps::stored;
+use crate::groups::steps::stored::{self, Stored};
 use crate::message::Message;
 use crate::{ApplyContext, Tail};
 
@@ -108,6 +108,12 @@ impl Index<'_> {
         let head = letter::detach(self.batch, self.place, offset)?.unwrap_or_default();
         if self.get(offset)?.is_some() {
             return Ok(());
+        }
+        if !head.is_empty() && !head.repeats_joins {
+            // A reset has let the job run since its letter was written.
+            let mut stored = Stored::open(self.batch, self.place, offset)?;
+            stored.head.repeats_joins = true;
+            stored.finish(self.batch);
         }
         let is_child = self.link_child(offset, message)?;
         if is_ahead(self.batch, self.place, &self.cursor, offset)? {

@@ -57,6 +57,18 @@ fn no_job_is_lost_repeated_or_run_after_its_cancel_in_longer_sequences() {
     search_all(6, 10_000);
 }
 
+#[test]
+fn a_job_that_a_reset_has_run_again_repeats_its_join_after_a_redrive() {
+    use Move::{Claim, Expire, Reject, Reset, Work};
+    let (parent, mut family) = ((JOBS, 0), Family::new(APPLY_VERSION));
+    let first = [Reject(parent), Reset(JOBS, To::Earliest), Claim(JOBS)];
+    let then = [Work(parent), Expire, Reset(JOBS, To::Latest)];
+    for step in first.into_iter().chain(then) {
+        family.run(step).unwrap();
+    }
+    family.repair(APPLY_VERSION).unwrap();
+}
+
 /// Workers make the states under an older version of apply, and any move may follow the upgrade.
 fn search_upgrades(versions: &[u32], depth: usize) {
     for version in versions {

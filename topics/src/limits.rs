@@ -73,8 +73,8 @@ pub const COPIES_DROP_MAX_BYTES: u64 = 64 * MIB as u64;
 pub const STEPS_MAX: usize = 1_000;
 /// Size of their results together. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const STEPS_MAX_BYTES: usize = 8 * MIB;
-/// Size of the steps that one nack can move to dead letters, or one reset take from them, in entries
-/// before version 15 of apply. Beyond: 400 `INVALID_INPUT`.
+/// Size of the steps that one nack can move to dead letters, or one reset take from them, in
+/// entries before version 15 of apply. Beyond: 400 `INVALID_INPUT`.
 pub const NACK_STEPS_MAX_BYTES: usize = 64 * MIB;
 /// Maximum number of a message's signals that no wait has used. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const SIGNALS_MAX: usize = 100;
@@ -85,7 +85,7 @@ pub const SIGNALS_MAX_BYTES: usize = 256 * KIB;
 pub const NOTIFY_READ_MAX: usize = 10_000;
 /// Size of their messages. Beyond: as for [`NOTIFY_READ_MAX`].
 pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
-/// Number of the jobs of others that apply passes in a key, beyond those that the leader has needed.
+/// Number of the jobs of others that apply passes in a key, beyond those that the leader needed.
 /// These jobs stay, so a user could make apply read them again and again. Beyond: the search ends.
 pub const NOTIFY_PASSED_MAX: usize = 200;
 /// Size of their messages, in entries before version 15 of apply.

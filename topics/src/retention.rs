@@ -2,8 +2,8 @@
 //! and deletes all messages below it in one range.
 //!
 //! The leader finds the messages that are [`due`], and proposes to remove them. Apply checks that
-//! neither the floor nor their size has changed meanwhile. A queue keeps copies of the messages that
-//! it has not finished (`groups/queue/copies.rs`). The position of another group moves up at its
+//! neither the floor nor their size has changed meanwhile. A queue keeps copies of its
+//! unfinished messages (`groups/queue/copies.rs`). The position of another group moves up at its
 //! next claim, and the group counts the messages that it has missed (`groups/missed.rs`).
 
 use storage::keys;

@@ -15,7 +15,7 @@ use super::segment::Segment;
 use crate::{ApplyContext, Tail};
 
 /// Returns the number of messages below the floor that are neither done nor in the index of a
-/// queue. `window` goes from the cursor's `committed` to its `next` or its `copies_end`, whichever is
+/// queue. `window` goes from the cursor's `committed` to its `next` or `copies_end`, whichever is
 /// later. Readers do not count leased messages, because their workers can still acknowledge them.
 pub fn uncounted(
     read: &dyn Read,

@@ -36,7 +36,7 @@ pub fn cursors(
     Ok(all)
 }
 
-/// Returns the number of copies that the [`cursors`] would need for all messages of their partition.
+/// Returns the number of copies that the [`cursors`] need for all messages of their partition.
 pub fn needed(queues: &[(String, Cursor)], tail: Tail) -> u64 {
     let of_queue = |(_, cursor): &(String, Cursor)| {
         let copied = cursor.queue.map_or(0, |summary| summary.copies);
@@ -174,7 +174,7 @@ impl Index<'_> {
         first.map(|pair| offset_in(&pair?.0)).transpose()
     }
 
-    /// Stores the copy of a message that has none. The caller notes it in the item, if there is one.
+    /// Stores the copy of a message that has none. The caller notes it in the item, if any.
     pub fn store_copy(&mut self, offset: Offset, message: &Message<'_>) -> Result<()> {
         let key = self.copy_key(offset);
         let stored = message.encode(&key);

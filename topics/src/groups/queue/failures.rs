@@ -101,8 +101,8 @@ impl Index<'_> {
         Ok(bytes)
     }
 
-    /// Removes the steps of a message that leaves the index, unless it has a dead letter and was not
-    /// acknowledged. An acknowledged job's letter can no longer return.
+    /// Removes the steps of a message that leaves the index, unless it has a dead letter and was
+    /// not acknowledged. An acknowledged job's letter can no longer return.
     pub fn forget_steps(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
         let head: Head = record::required(self.batch, &head_key(self.place, offset))?;
         if head.dead.is_some() && reason != LetGo::Done {

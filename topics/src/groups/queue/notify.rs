@@ -294,8 +294,8 @@ fn find(
     Ok(groups)
 }
 
-/// Returns `OVERLOADED` while a group with descendants of this one is indexing. A child that a reset
-/// delivers again joins its family only then. Entries before version 15 have stored no edges.
+/// Returns `OVERLOADED` while a group with descendants of this one is indexing. A child that a
+/// reset delivers again joins its family only then. Entries before version 15 have stored no edges.
 fn check_descendants_indexed(
     read: &dyn Read,
     group: (TopicId, &str),

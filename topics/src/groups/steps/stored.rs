@@ -312,8 +312,8 @@ pub fn forget_under(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
 }
 
 /// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed. The leases of a
-/// group without options go on, so their steps stay, and cannot commit a second time. Dead jobs stay
-/// too.
+/// group without options go on, so their steps stay, and cannot commit a second time. Dead jobs
+/// stay too.
 pub fn clear(batch: &mut Batch, at: ApplyContext, topic: TopicId) -> Result<()> {
     let keeps_leased = Feature::LeasedSteps.is_in(at.apply_version);
     let cursors = keys::topics::topic_prefix(Kind::Cursor, topic);

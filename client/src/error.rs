@@ -67,7 +67,7 @@ impl Error {
 
     /// Returns true if the request may have taken effect.
     pub fn maybe_applied(&self) -> bool {
-        matches!(self, Error::Unknown(_))
+        matches!(self, Error::Unknown(_)) || self.received().is_some_and(|of| of.maybe_applied)
     }
 }
 

@@ -237,7 +237,6 @@ fn form(request: &SqlRequest, files: Vec<Upload>) -> Result<Form, Error> {
         let params: Vec<&str> = params.iter().map(Param::json).collect();
         form = form.text("params", format!("[{}]", params.join(",")));
     }
-    // Older nodes refuse this part.
     if request.param_types.iter().any(Option::is_some) {
         let types = serde_json::Value::from(request.param_types.clone());
         form = form.text("param_types", types.to_string());

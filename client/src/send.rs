@@ -641,7 +641,9 @@ fn decode<T: DeserializeOwned>(status: StatusCode, answer: Answer<Vec<u8>>) -> A
 
 fn refused<T>(status: StatusCode, body: &[u8]) -> Attempt<T> {
     let refusal = Refusal::read(status.as_u16(), body);
-    if refusal.error.maybe_applied {
+    // With another SQLSTATE, the flag only says that earlier statements have committed.
+    let is_unknown = (refusal.error.sqlstate.as_deref()).is_none_or(|state| state == "08007");
+    if refusal.error.maybe_applied && is_unknown {
         Attempt::MaybeHappened(AttemptError::Server(refusal.error))
     } else if refusal.error.known_code() == Some(ErrorCode::TokenExpired) {
         Attempt::TokenExpired(refusal.error)

@@ -50,6 +50,9 @@ pub struct SqlErrorDetails {
     /// Number of the failed statement in the request, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statement: Option<u32>,
+    /// Number of the request's first statements that have committed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<u32>,
     /// Line of the error in the SQL text, from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u64>,
@@ -68,6 +71,7 @@ impl SqlErrorDetails {
     fn of(error: &Error) -> Option<SqlErrorDetails> {
         let details = SqlErrorDetails {
             statement: error.details.statement,
+            committed: error.committed(),
             line: error.details.position.map(|(line, _)| line),
             column: error.details.position.map(|(_, column)| column),
             earliest: error.details.offset_range.map(|(earliest, _)| earliest),

@@ -178,9 +178,7 @@ export class Client {
     const body = statement(sql, params, asUser);
     const request = { headers: once(idempotencyKey), timeoutSeconds };
     const api = await this.#call(signal);
-    // Older nodes refuse a form with types, and programs rely on its values being untyped.
-    const untyped = { ...body, param_types: undefined };
-    const running = files ? api.upload(untyped, files, request) : api.sql(body, request);
+    const running = files ? api.upload(body, files, request) : api.sql(body, request);
     return api.result((await running).at(-1));
   }
 

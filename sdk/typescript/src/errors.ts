@@ -26,7 +26,7 @@ export class DuetError extends Error {
   readonly retryable: boolean;
   /** True if the request may have taken effect. */
   maybeApplied: boolean;
-  /** The `statement`, `line` and `column` of the error, as far as they are known. */
+  /** The `statement`, `line` and `column` of the error, and the `committed` statements. */
   readonly details: Record<string, number>;
   /** PostgreSQL's code for the error of a statement, such as "23505". */
   readonly sqlstate?: string;
@@ -51,6 +51,11 @@ export class DuetError extends Error {
     this.column = flags.column;
     this.constraint = flags.constraint;
   }
+}
+
+/** Returns `maybeApplied`, unless that only says that earlier statements have committed. */
+export function hasUnknownOutcome({ maybeApplied, details, sqlstate }: DuetError): boolean {
+  return maybeApplied && (details.committed === undefined || sqlstate === "08007");
 }
 
 /** The credentials are missing, wrong or expired. */

@@ -3,6 +3,7 @@
 import {
   AuthenticationError,
   DuetError,
+  hasUnknownOutcome,
   PermissionDenied,
   Unavailable,
   WriteConflict,
@@ -60,12 +61,12 @@ const OWN_FAILURES = 3;
 export function isOutage(error: unknown, { repeat }: RequestOptions = {}): boolean {
   if (!(error instanceof Unavailable)) return false;
   // A statement that was too slow would be too slow again.
-  return error.code !== "DEADLINE_EXCEEDED" || error.maybeApplied || repeat === "evenIfLate";
+  return error.code !== "DEADLINE_EXCEEDED" || hasUnknownOutcome(error) || repeat === "evenIfLate";
 }
 
 function mayRepeat(request: RequestOptions, error: DuetError): boolean {
   if (request.repeat === "never") return false;
-  if (error.maybeApplied) {
+  if (hasUnknownOutcome(error)) {
     // Otherwise a background job has failed after a part of its work, and would say so again.
     const isOfLogin = error instanceof AuthenticationError || error instanceof PermissionDenied;
     return error.retryable || isOfLogin || error.code === "INTERNAL_ERROR";
@@ -74,18 +75,9 @@ function mayRepeat(request: RequestOptions, error: DuetError): boolean {
   return isOutage(error, request);
 }
 
-/** Returns true if it has removed `json_params`, which older nodes ignore except in a form. */
-function dropRefusedPart(body: unknown, error: DuetError): boolean {
-  // These nodes send no `reason`, so only the text tells the case.
-  if (!error.message.startsWith('invalid form: unknown part "json_params"')) return false;
-  if (!(body instanceof FormData && body.has("json_params"))) return false;
-  body.delete("json_params");
-  return true;
-}
-
 /** Returns the result of the first successful attempt, or throws the last error. */
 export async function repeated<T>(
-  request: RequestOptions & { retrySeconds: number; body?: unknown },
+  request: RequestOptions & { retrySeconds: number },
   nodes: Nodes,
   attempt: () => Promise<T>,
 ): Promise<T> {
@@ -101,7 +93,6 @@ export async function repeated<T>(
       request.signal?.throwIfAborted();
       if (!(error instanceof DuetError)) throw error;
       maybeApplied ||= error.maybeApplied;
-      if (dropRefusedPart(request.body, error)) continue;
       const lacksToken = error instanceof NoToken;
       failures += lacksToken ? pass : 1;
       const endsPass = lacksToken || failures % pass === 0;

@@ -144,7 +144,7 @@ export function encode(value: unknown): [cell: unknown, type: string | null] {
   if (typeof value === "bigint") {
     return [String(value), BigInt.asIntN(64, value) === value ? "BIGINT" : "NUMERIC"];
   }
-  if (value instanceof Date) return [value.toISOString(), "TIMESTAMPTZ"];
+  if (value instanceof Date) return [timeText(value), "TIMESTAMPTZ"];
   if (value instanceof Uint8Array) return [bytesText(value), "BYTES"];
   const elements = Array.isArray(value) ? value : numbers(value);
   if (elements) return [elements.map(element), null];
@@ -154,9 +154,20 @@ export function encode(value: unknown): [cell: unknown, type: string | null] {
   throw new TypeError(`a parameter cannot have the type ${kind}`);
 }
 
+/** The texts of the times from the database that have microseconds, which a `Date` drops. */
+const exactTimes = new WeakMap<Date, string>();
+
 function date(text: string): Date | string {
   const time = new Date(text);
-  return /^\d{4}-.*Z$/.test(text) && !Number.isNaN(time.getTime()) ? time : text;
+  if (!/^\d{4}-.*Z$/.test(text) || Number.isNaN(time.getTime())) return text;
+  if (/\.\d{3}0*[1-9]/.test(text)) exactTimes.set(time, text);
+  return time;
+}
+
+/** Returns the text of a time. It has its microseconds again, unless the program has changed it. */
+function timeText(time: Date): string {
+  const exact = exactTimes.get(time);
+  return exact && Date.parse(exact) === time.getTime() ? exact : time.toISOString();
 }
 
 const PARSERS: Record<string, (text: string) => unknown> = {

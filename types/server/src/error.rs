@@ -27,6 +27,10 @@ pub struct ErrorDetails {
 struct RareDetails {
     subject: Subject,
     retry_after_seconds: Option<u32>,
+    /// See [`Error::after_commits`].
+    committed: Option<u32>,
+    /// True if only these commits have set `maybe_applied`.
+    is_certain: bool,
 }
 
 /// The objects that an error is about, such as a violated constraint.
@@ -91,9 +95,10 @@ impl Error {
         self
     }
 
-    /// Returns the state for clients. If the request may have been applied, it says only that.
+    /// Returns the state for clients. If the outcome is unknown, it says only that.
     pub fn sqlstate(&self) -> SqlState {
-        match self.maybe_applied {
+        let is_certain = self.details.rare.as_ref().is_some_and(|of| of.is_certain);
+        match self.maybe_applied && !is_certain {
             true => SqlState::OutcomeUnknown,
             false => self.state,
         }
@@ -110,7 +115,7 @@ impl Error {
     pub fn with_subject(mut self, subject: Subject) -> Error {
         let rare = RareDetails {
             subject,
-            retry_after_seconds: self.retry_after_seconds(),
+            ..*self.details.rare.take().unwrap_or_default()
         };
         self.details.rare = (rare != RareDetails::default()).then(|| Box::new(rare));
         self
@@ -156,7 +161,25 @@ impl Error {
     #[must_use]
     pub fn maybe_applied(mut self) -> Error {
         self.maybe_applied = true;
+        if let Some(rare) = &mut self.details.rare {
+            rare.is_certain = false;
+        }
         self
+    }
+
+    /// Says that the first `count` statements of the request have committed. The error keeps its
+    /// state.
+    #[must_use]
+    pub fn after_commits(mut self, count: u32) -> Error {
+        let rare = self.details.rare.get_or_insert_default();
+        (rare.committed, rare.is_certain) = (Some(count), !self.maybe_applied);
+        self.maybe_applied = true;
+        self
+    }
+
+    /// Returns the count of [`Error::after_commits`].
+    pub fn committed(&self) -> Option<u32> {
+        self.details.rare.as_ref()?.committed
     }
 
     /// Adds the number of the statement that failed.

@@ -273,7 +273,7 @@ pub struct Check {
     /// SQL text of the condition over the columns of a row.
     pub condition: String,
     /// True if the condition also depends on the time or the session, as `born <= CURRENT_DATE`
-    /// does. A row that satisfied it when it was written may violate it later.
+    /// and `at::date` do. A row that satisfied it when it was written may violate it later.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_session: bool,
     /// True for NOT VALID: rows that are older than the constraint may violate it.

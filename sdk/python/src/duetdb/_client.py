@@ -126,8 +126,7 @@ class AsyncClient:
         body = statement(sql, params, options.get("as_user"))
         key = _key(options.get("idempotency_key"))
         if files := options.get("files"):
-            # Older nodes refuse a form with types.
-            with self._api.form(body._replace(types=()), files, key) as request:
+            with self._api.form(body, files, key) as request:
                 return await self._api.result(request)
         request = self._api.request(body, key, timeout=options.get("timeout"))
         return await self._api.result(request)

@@ -123,11 +123,16 @@ _CLASSES: dict[str, type[Error]] = {
 }
 
 
+def has_unknown_outcome(error: Error) -> bool:
+    """Returns `maybe_applied`, unless that only says that earlier statements have committed."""
+    return error.maybe_applied and ("committed" not in error.details or error.sqlstate == "08007")
+
+
 def is_transient(error: BaseException) -> bool:
     """Returns true if a request has failed in a way that a repetition may cure."""
     if not isinstance(error, Error) or isinstance(error, AuthenticationError | PermissionDenied):
         return False
-    return error.retryable or error.maybe_applied
+    return error.retryable or has_unknown_outcome(error)
 
 
 def causes(error: BaseException) -> list[BaseException]:

@@ -23,6 +23,7 @@ from ._errors import (
     WriteConflict,
     foreign,
     from_response,
+    has_unknown_outcome,
 )
 from ._json import loads
 from ._nodes import Interrupted, Node, WatchedStream
@@ -167,8 +168,6 @@ class Transport:
             if bearer and is_refused:
                 has_renewed = True
                 self.credentials.refuse(bearer)
-                continue
-            if _drop_refused_part(request, outcome):
                 continue
             if isinstance(outcome, Unavailable):
                 # The token may expire again during a long outage.
@@ -331,17 +330,10 @@ def _body(response: httpx.Response) -> Any:
         raise Error(f"{response.url} did not respond with JSON; is it a Duet node?") from None
 
 
-def _drop_refused_part(request: Request, error: Error) -> bool:
-    """Returns true if it has removed `json_params`, which older nodes ignore except in a form."""
-    # These nodes send no `reason`, so only the text tells the case.
-    is_unknown = str(error).startswith('invalid form: unknown part "json_params"')
-    return is_unknown and bool(request.content.get("data", {}).pop("json_params", None))
-
-
 def _may_repeat(request: Request, error: Error) -> bool:
     if request.repeat == "if_not_sent":
         return error.code == "NO_RESPONSE" and not error.maybe_applied
-    if error.maybe_applied:
+    if has_unknown_outcome(error):
         # Otherwise a background job has failed after a part of its work, and would say so again.
         is_of_login = isinstance(error, AuthenticationError | PermissionDenied)
         return error.retryable or is_of_login or error.code == "INTERNAL_ERROR"

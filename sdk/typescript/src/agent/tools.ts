@@ -2,7 +2,7 @@
 
 import type { FlexibleSchema, ModelMessage, Tool } from "ai";
 
-import { DuetError, Reject } from "../errors.js";
+import { DuetError, hasUnknownOutcome, Reject } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
 import { approvalOf, defined, failed, type Part } from "../parts.js";
@@ -91,7 +91,7 @@ export async function runTool(
 }
 
 function endsAttempt(error: unknown): boolean {
-  if (isA(error, DuetError)) return error.retryable || error.maybeApplied;
+  if (isA(error, DuetError)) return error.retryable || hasUnknownOutcome(error);
   return isVerdict(error);
 }
 

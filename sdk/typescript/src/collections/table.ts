@@ -11,18 +11,12 @@ export type Key = string | number;
 
 /** PostgreSQL's object ids of `JSON[]` and `JSONB[]`. */
 const JSON_ARRAYS = [199, 3807];
-/** The texts of the times in primary keys that have microseconds, which a `Date` drops. */
-const exactTimes = new WeakMap<object, string>();
 const PROVISIONAL = "\0new ";
 let provisionalKeys = 0;
 
-function exact(value: unknown): unknown {
-  return (value instanceof Date && exactTimes.get(value)) || value;
-}
-
 /** Returns the same JSON for the same value, such as 1 and 1n. */
 function keyPart(value: unknown): unknown {
-  return encode(exact(withIntegers(value)))[0];
+  return encode(withIntegers(value))[0];
 }
 
 /** Returns the key that these columns give a row, or undefined if it lacks one of them. */
@@ -61,10 +55,6 @@ export class Table {
   /** Returns the row of an event with its key. Without a primary key, that is the event's. */
   read(event: { row: Row; key: string }): [Key, Row] {
     const row = rowWithIntegers(decodeRow(event.row, this.decoders));
-    for (const name of this.primaryKey) {
-      const [value, text] = [row[name], event.row[name] as string];
-      if (value instanceof Date && /\.\d{3}0*[1-9]/.test(text)) exactTimes.set(value, text);
-    }
     return [keyFrom(row, this.primaryKey) ?? event.key, row];
   }
 
@@ -102,7 +92,7 @@ export class Table {
 
   /** Returns a value as a parameter. A string in a JSON column would be read as JSON text. */
   #param(name: string, row: Row): unknown {
-    const [column, value] = [this.columns.find((it) => it.name === name), exact(row[name] ?? null)];
+    const [column, value] = [this.columns.find((it) => it.name === name), row[name] ?? null];
     const asJson = (part: unknown): unknown => (part === null ? null : json(part));
     if (column?.data_type === "Json") return asJson(value);
     const hasJson = Array.isArray(value) && JSON_ARRAYS.includes(column?.pg_type ?? 0);

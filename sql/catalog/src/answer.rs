@@ -134,11 +134,11 @@ pub struct ResultColumn {
     pub char_length: Option<u32>,
     /// True if the values are the texts of rows, such as `(1,a)`, or of arrays of rows.
     pub is_record: bool,
-    /// The type that PostgreSQL has here, if only clients with `json_as_json = all` may see it.
+    /// The type that PostgreSQL has here, if only PostgreSQL clients see it.
     pub exact: Option<ExactType>,
 }
 
-/// A type that earlier releases do not show, such as `json` or `record`.
+/// A type that results over HTTP do not show, such as `json` or `record`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExactType {
     /// Its object id.

@@ -1,9 +1,9 @@
 //! Locks on rows, for FOR UPDATE and FOR SHARE.
 //!
 //! The planner finds the rows that a statement locks, and adds an expectation for each of them: the
-//! transaction can commit only if these rows are unchanged. This is enough for correct results. In
-//! addition, the server remembers which transaction has locked which rows. Other transactions then
-//! wait, skip these rows or fail at once, instead of failing when they commit.
+//! transaction can commit only if these rows are unchanged. In addition, the server remembers which
+//! transaction has locked which rows. Other transactions then wait, skip these rows or fail at
+//! once, and the next holder sees the writes of the last one.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

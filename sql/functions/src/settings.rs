@@ -32,14 +32,15 @@ const TIME_UNITS: [(&str, u32); 5] = [
 ];
 
 /// Settings that clients cannot set freely, as names in lower case with their default values. Most
-/// accept no other value. The time zone, `intervalstyle`, [`JSON_AS_JSON`],
-/// [`REPLICATION_ROLE`] and the transaction modes do.
+/// accept no other value. The time zone, `intervalstyle`, [`REPLICATION_ROLE`] and the transaction
+/// modes do.
 pub const SETTINGS: &[(&str, &str)] = &[
     ("array_nulls", "on"),
     ("bytea_output", "hex"),
     ("client_encoding", "UTF8"),
     ("datestyle", "ISO, MDY"),
     ("default_table_access_method", "heap"),
+    ("default_text_search_config", "pg_catalog.english"),
     ("default_transaction_deferrable", "off"),
     ("default_transaction_isolation", "repeatable read"),
     ("default_transaction_read_only", "off"),
@@ -47,9 +48,11 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("integer_datetimes", "on"),
     ("intervalstyle", "postgres"),
     ("is_superuser", "off"),
-    (JSON_AS_JSON, "off"),
     ("lc_collate", "C"),
     ("lc_ctype", "C"),
+    ("lc_monetary", "C"),
+    ("lc_numeric", "C"),
+    ("lc_time", "C"),
     ("max_identifier_length", "63"),
     ("max_index_keys", "32"),
     ("role", "none"),
@@ -60,6 +63,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
     (REPLICATION_ROLE, "origin"),
     ("standard_conforming_strings", "on"),
     ("timezone", "UTC"),
+    ("timezone_abbreviations", "Default"),
     ("timezone_version", ZoneData::Current.name()),
     ("transaction_deferrable", "off"),
     ("transaction_isolation", "repeatable read"),
@@ -79,10 +83,8 @@ pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("extra_float_digits", "1"),
     ("idle_in_transaction_session_timeout", "0"),
     ("jit", "off"),
+    (JSON_AS_JSON, "all"),
     ("lc_messages", "C"),
-    ("lc_monetary", "C"),
-    ("lc_numeric", "C"),
-    ("lc_time", "C"),
     ("lock_timeout", "0"),
     (ROW_SECURITY, "on"),
     ("statement_timeout", "0"),
@@ -120,7 +122,7 @@ pub fn unknown(name: &str) -> Error {
     let code = ErrorCode::InvalidParameter;
     match unsupported::of_setting(&name.to_ascii_lowercase()) {
         Some(message) => SqlState::Unsupported.error(code, message),
-        None => Error::new(
+        None => SqlState::UndefinedObject.error(
             code,
             format!("unrecognized configuration parameter \"{name}\""),
         ),

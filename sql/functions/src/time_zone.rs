@@ -4,11 +4,12 @@
 //! another type. A thread runs one statement at a time, see [`sql_catalog::work`], so the zone is
 //! stored per thread, and conversions read it without a parameter. Elsewhere, it is UTC.
 //!
-//! Expressions in the definition of a table always use UTC, because all sessions share the index
-//! entries and generated columns. Texts such as `'2024-07-01'` in a view or a default are in UTC
+//! The expressions of indexes and generated columns always use UTC, because all sessions share
+//! their values. Texts such as `'2024-07-01'` in a view or a default are in UTC
 //! too. In another zone they would mean another time, so [`end_definition`] refuses them there.
 
 use std::cell::{Cell, RefCell};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use types::limits::PG_SETTING_MAX_BYTES;
@@ -76,6 +77,11 @@ impl TimeZone {
         })
     }
 
+    /// Returns everything that the functions of this module can read of the session on this thread.
+    pub fn of_thread() -> TimeZone {
+        CURRENT.with_borrow(TimeZone::clone)
+    }
+
     /// Returns the name, as SHOW returns it.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or("UTC")
@@ -90,6 +96,21 @@ impl TimeZone {
     /// happen on the same thread.
     pub fn enter(&self) -> Entered {
         Entered(CURRENT.replace(self.clone()))
+    }
+}
+
+/// The name determines the zone. [`TimeZone::UTC`] differs from the zone with the name `UTC`.
+impl PartialEq for TimeZone {
+    fn eq(&self, TimeZone { name, zone: _ }: &TimeZone) -> bool {
+        self.name == *name
+    }
+}
+
+impl Eq for TimeZone {}
+
+impl Hash for TimeZone {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.name.hash(hasher);
     }
 }
 

@@ -316,7 +316,7 @@ impl<'a> QueryContext<'a> {
             let Some(catalog) = self.pg_catalog() else {
                 return Ok(None);
             };
-            return pg_catalog::table(namespace, name.table(), catalog);
+            return pg_catalog::table(namespace, name.table(), (catalog, &**source.facts));
         }
         let found = source.table(namespace, name.table());
         if let Some(table) = found.map_err(storage_error)? {

@@ -57,8 +57,8 @@ pub use select::streamed::{ArrowWriter, Portion, RowStream};
 pub use system::rows::access_level;
 pub use system::rows::column_default;
 pub use system::{
-    ActivityRow, ActivityScope, ClusterRow, GroupRow, PendingScan, SystemFacts, TopicOffsetRow,
-    WakeUpStatus, table_columns, table_names,
+    ActivityRow, ActivityScope, AdvisoryLockRow, ClusterRow, GroupRow, PendingScan, SystemFacts,
+    TopicOffsetRow, WakeUpStatus, table_columns, table_names,
 };
 pub use tables::keys::key_of_result;
 pub use tables::row_filter::{Ground, PolicySet, RowFilter};

@@ -23,8 +23,8 @@ use crate::corrections::syntax::unnest_aliases;
 use crate::corrections::syntax::{
     calls, case_columns, cast_names, distinct_on, empty_lists, frame_markers, group_by, having,
     hidden_names, hypothetical, idioms, inner_names, listed_rows, operand_names, outer_names,
-    recursive_queries, repeated_columns, search_cycle, set_functions, sorted_sets, using,
-    value_lists, with_ties,
+    recursive_queries, repeated_columns, search_cycle, set_functions, sorted_sets, subquery_names,
+    using, value_lists, with_ties,
 };
 use crate::corrections::{pg_typeof, windows};
 use crate::guards::{
@@ -70,6 +70,7 @@ type LogicalPass = (
 #[rustfmt::skip]
 const SYNTAX: &[SyntaxPass] = &[
     ("limit of tables", |query, _| tables::check(query)),
+    ("names of subqueries", |query, _| done(subquery_names::assign, query)),
     ("inner names", |query, with| ours(inner_names::resolve(query, &|of| with.columns(of)))),
     ("whole rows", |query, with| ours(listed_rows::list(query, &|of| with.columns(of)))),
     ("hidden WITH names", |query, _| done(hidden_names::rename, query)),

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog::answer::Answer;
 use sql_catalog::catalog::PROVISIONAL_INDEX;
 use sql_catalog::failure::Result;
 use sql_syntax::statement::Isolation;
@@ -179,8 +180,8 @@ impl Transaction {
 
     /// Removes all plans that were pushed after `mark`, except for the numbers that they took from
     /// sequences (see [`after_rollback`]). If some of them may be on disk, call
-    /// [`Transaction::unspill_after`] first.
-    pub fn rollback(&mut self, mark: Mark) {
+    /// [`Transaction::unspill_after`] first. Returns a plan with these numbers, for [`overlay`].
+    pub fn rollback(&mut self, mark: Mark) -> Plan {
         let spilled = self.spilled_counts();
         let expectations = self.expectations.split_off(mark.expectations - spilled.0);
         for expectation in &expectations {
@@ -194,15 +195,20 @@ impl Transaction {
             self.written.clear();
             self.removed.clear();
         }
-        let (expectations, commands) = after_rollback(&expectations, &commands);
+        let own = own_sequences(&self.commands, &commands);
+        let (expectations, commands) = numbers_of(&expectations, &commands, &own);
         self.expectations.extend(expectations);
-        self.commands.extend(commands);
+        self.commands.extend_from_slice(&commands);
         self.deferred.truncate(mark.deferred);
         self.reshaped.truncate(mark.reshaped);
         self.examined = self.examined.min(mark.deferred);
         self.check_times = mark.check_times;
         self.relayed_bytes = mark.relayed_bytes;
         self.user_notifies = mark.user_notifies;
+        Plan {
+            commands,
+            ..Plan::nothing(Answer::done(""))
+        }
     }
 
     /// Returns true if the transaction has to check references after this plan, which is not pushed
@@ -461,6 +467,31 @@ pub fn after_rollback(
     expectations: &[Expectation],
     commands: &[Command],
 ) -> (Vec<Expectation>, Vec<Command>) {
+    numbers_of(expectations, commands, &BTreeSet::new())
+}
+
+/// Returns the keys of the sequences that `kept` have created or set, if `undone` take numbers.
+fn own_sequences<'a>(kept: &'a [Command], undone: &[Command]) -> BTreeSet<&'a Bytes> {
+    let mut own = BTreeSet::new();
+    let takes_number = |of: &Command| matches!(of.kind, Some(CommandKind::AdvanceSequence(_)));
+    if undone.iter().any(takes_number) {
+        let changes = writes(kept).flat_map(|write| &write.changes);
+        for change in changes.filter(|change| Kind::of(&change.key) == Some(Kind::Sequence)) {
+            match change.after {
+                Some(_) => own.insert(&change.key),
+                None => own.remove(&change.key),
+            };
+        }
+    }
+    own
+}
+
+/// Same as [`after_rollback`], but also keeps the numbers of the `own` sequences.
+fn numbers_of(
+    expectations: &[Expectation],
+    commands: &[Command],
+    own: &BTreeSet<&Bytes>,
+) -> (Vec<Expectation>, Vec<Command>) {
     let is_sequence = |expectation: &&Expectation| {
         Kind::of(&expectation.key) == Some(Kind::Sequence)
             && expectation.kind == i32::from(ExpectationKind::Version)
@@ -468,8 +499,8 @@ pub fn after_rollback(
     let kept: Vec<Expectation> = expectations.iter().filter(is_sequence).cloned().collect();
     let prefix = Kind::Sequence.prefix().len();
     let existed = |position_key: &Bytes| {
-        let mut kept = kept.iter();
-        kept.any(|expectation| expectation.key[prefix..] == position_key[prefix..])
+        let mut keys = kept.iter().map(|of| &of.key).chain(own.iter().copied());
+        keys.any(|key| key[prefix..] == position_key[prefix..])
     };
     let advances = commands.iter().filter(|command| match &command.kind {
         Some(CommandKind::AdvanceSequence(advance)) => existed(&advance.key),

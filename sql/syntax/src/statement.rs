@@ -71,15 +71,15 @@ pub enum SessionDefault {
     JsonAsJson(JsonAsJson),
 }
 
-/// The values that PostgreSQL clients see with the type `json` instead of `jsonb`.
+/// The values of `json_as_json`. The setting has no effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum JsonAsJson {
-    /// None.
-    #[default]
+    /// `off`.
     Off,
-    /// Those of columns that are declared as JSON.
+    /// `on`.
     On,
-    /// Also parameters and computed values. Rows have the type `record` instead of `text`.
+    /// `all`, which names what clients always see.
+    #[default]
     All,
 }
 

@@ -55,6 +55,8 @@ const CHAR: &str = "Char";
 /// Metadata key for the flags of a table's column. Its value lists them as [`flags`] returns them,
 /// and [`JSON_FLAG`] or [`EXACT_FLAG`], separated by commas.
 const FLAGS_KEY: &str = "duet.flags";
+/// The last flag of a VARCHAR.
+const VARCHAR_FLAG: &str = "varchar";
 /// The flag of a column that was declared as JSON instead of JSONB.
 const JSON_FLAG: &str = "json";
 /// The flag of other values that PostgreSQL knows as `json` or `json[]`, see
@@ -207,9 +209,10 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 }
 
 /// Returns the field with which queries read a table's column. Unlike [`column_field`], it also
-/// tells JSON from JSONB.
+/// tells JSON from JSONB, and VARCHAR from TEXT.
 pub fn stored_field(column: &Column, in_key: bool) -> Field {
     match column.data_type {
+        DataType::Text => compared_field(column, in_key),
         DataType::Json if column.has_own_name => with_flag(column_field(column, in_key), JSON_FLAG),
         _ => exact_field(column, in_key),
     }
@@ -235,6 +238,24 @@ pub fn holds_json(data_type: DataType) -> bool {
         DataType::Array(of) => of.innermost() == DataType::Json,
         other => other == DataType::Json,
     }
+}
+
+/// Same as [`column_field`], but tells VARCHAR from TEXT for [`is_varchar`].
+pub fn compared_field(column: &Column, in_key: bool) -> Field {
+    let is_varchar = match column.length {
+        Some(length) => matches!(length, TextLength::Varchar(_)),
+        None => column.has_own_name,
+    };
+    match is_varchar && column.data_type == DataType::Text {
+        true => with_flag(column_field(column, in_key), VARCHAR_FLAG),
+        false => column_field(column, in_key),
+    }
+}
+
+/// Returns true for the field of a column of type VARCHAR.
+pub fn is_varchar(field: &Field) -> bool {
+    let flags = field.metadata().get(FLAGS_KEY);
+    flags.is_some_and(|flags| flags.ends_with(VARCHAR_FLAG)) && data_type(field) == DataType::Text
 }
 
 fn with_flag(field: Field, flag: &str) -> Field {

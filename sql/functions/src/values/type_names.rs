@@ -28,6 +28,8 @@ use crate::refuse;
 
 /// Metadata key for the modifier of a type, such as the length in `VARCHAR(3)`.
 const MODIFIER_KEY: &str = "duet.modifier";
+/// The name of the field for a cast to VARCHAR without a length.
+const VARCHAR: &str = "varchar";
 /// FLOAT(n) with at least this many binary digits is a DOUBLE.
 const DOUBLE_DIGITS_MIN: u64 = 25;
 
@@ -341,16 +343,12 @@ impl TypePlanner for TypeNames {
             Sql::Char(length) | Sql::Character(length) => {
                 return char_type(length.as_ref()).map(Some);
             }
-            Sql::Text
-            | Sql::Varchar(None)
-            | Sql::String(_)
-            | Sql::CharacterVarying(None)
-            | Sql::CharVarying(None) => {
-                return Ok(Some(without_operand_metadata(convert::field(
-                    "",
-                    DataType::Text,
-                    true,
-                ))));
+            Sql::Varchar(None) | Sql::CharacterVarying(None) | Sql::CharVarying(None) => {
+                return Ok(Some(convert::field(VARCHAR, DataType::Text, true).into()));
+            }
+            Sql::Text | Sql::String(_) => {
+                let text = convert::field("", DataType::Text, true);
+                return Ok(Some(without_operand_metadata(text)));
             }
             Sql::Custom(name, arguments) if is_vector(name, arguments) => {
                 return self.vector_type(name, arguments).map(Some);
@@ -434,6 +432,13 @@ fn interval_type(fields: &IntervalFields, digits: Option<u64>) -> Result<FieldRe
             "not supported: a precision after INTERVAL {fields} in a cast"
         ),
     }
+}
+
+/// Returns true if the type of a cast is VARCHAR, with or without a length.
+pub fn is_varchar(to: &Field) -> bool {
+    let has_length = matches!(modifier(to), Some(Modifier::Length(_)));
+    convert::data_type(to) == DataType::Text
+        && (to.name() == VARCHAR || has_length && !wire_types::is_char(to))
 }
 
 /// Returns the type VARCHAR(1).

@@ -2,25 +2,25 @@
 //! are unchanged.
 
 use std::collections::BTreeMap;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use foldhash::quality::RandomState;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use sql_catalog::catalog::Catalog;
+use sql_catalog::catalog::{Catalog, Found};
 use sql_catalog::failure::Result;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_catalog::work;
-use sql_functions::time_zone;
+use sql_functions::time_zone::{self, TimeZone};
 use sql_functions::values::datetime::zone_data::ZoneData;
 use sql_syntax::param::TypeText;
 use sqlparser::ast::Query;
 use storage::{Direction, KeyRange, Read, Scan, Snapshot};
 use types::erased::Erased;
-use types::schema::Role;
+use types::schema::{Namespace, Role};
 
 use crate::corrections::rewrite::slots::Kind;
 use crate::limits::{KEPT_MAX_BYTES, KEPT_QUERY_MAX_BYTES};
@@ -28,14 +28,33 @@ use crate::limits::{KEPT_MAX_BYTES, KEPT_QUERY_MAX_BYTES};
 /// Number of queries for which a cache reserves memory.
 const QUERIES_EXPECTED: usize = 1_000;
 
-/// Everything beside the query and the definitions that the binder may use.
+/// Everything beside the query and the definitions that the binder can use. The binder's session
+/// and time zone are made from this value, so it can read nothing that the key lacks.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Setting {
     params: Vec<(Kind, Option<TypeText>)>,
     /// The namespaces for names without one.
     path: Vec<String>,
-    temporary: Option<String>,
-    zone: (String, &'static str),
+    temporary: Option<Temporary>,
+    zone: (TimeZone, &'static str),
+}
+
+/// The namespace of a session's temporary tables, which compares by its key and version.
+#[derive(Debug)]
+struct Temporary(Arc<Found<Namespace>>);
+
+impl PartialEq for Temporary {
+    fn eq(&self, other: &Temporary) -> bool {
+        (&self.0.key, self.0.version) == (&other.0.key, other.0.version)
+    }
+}
+
+impl Eq for Temporary {}
+
+impl Hash for Temporary {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.key.hash(hasher);
+    }
 }
 
 /// The stored values that the binder has read, by their keys.
@@ -95,8 +114,8 @@ impl<T: Send + Sync + 'static> Kept<T> {
         let setting = Setting {
             params: params.iter().map(kind).collect(),
             path: session.namespaces().map(str::to_owned).collect(),
-            temporary: session.temporary_namespace().map(str::to_owned),
-            zone: (time_zone::name(), ZoneData::in_use().name()),
+            temporary: session.temporary.cloned().map(Temporary),
+            zone: (TimeZone::of_thread(), ZoneData::in_use().name()),
         };
         let hash = self.hasher.hash_one((query, &setting));
         if let Some((entry, _)) = self.entries.get(&hash)
@@ -113,10 +132,11 @@ impl<T: Send + Sync + 'static> Kept<T> {
             let types = UserTypes::new(&recorded, catalog);
             let nobody = Session {
                 search_path: &setting.path,
-                temporary: session.temporary,
+                temporary: setting.temporary.as_ref().map(|of| &of.0),
                 types: Some(&types),
                 ..Session::new("", Role::System, 0)
             };
+            let _zone = setting.zone.0.enter();
             let time_reads = time_zone::time_reads();
             let derived = derive(&recorded, &nobody);
             let derived = derived.filter(|_| time_zone::time_reads() == time_reads);

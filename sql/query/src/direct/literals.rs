@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use sql_catalog::session::Param;
 use sql_syntax::visitors::visit_expressions_mut;
-use sqlparser::ast::{BinaryOperator, Expr, Query, Value as Literal};
+use sqlparser::ast::{BinaryOperator, DataType, Expr, Query, Value as Literal};
 use types::value::Value;
 
 /// Returns the query with parameters for the integers and texts that it compares with something
@@ -36,9 +36,33 @@ fn is_column(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
 }
 
+/// Returns true for the common types that read a parameter as they read a literal. Others may not:
+/// the unit of `'7'::interval day` belongs to the literal.
+fn reads_text_alone(of: &DataType) -> bool {
+    use DataType::{BigInt, Boolean, Bytea, Date, Int, Integer, SmallInt, Text, Timestamp, Uuid};
+    matches!(
+        of,
+        BigInt(_)
+            | Boolean
+            | Bytea
+            | Date
+            | Int(_)
+            | Integer(_)
+            | SmallInt(_)
+            | Text
+            | Timestamp(..)
+            | Uuid
+            | DataType::Numeric(_)
+            | DataType::Time(..)
+            | DataType::Varchar(None)
+    )
+}
+
 fn lift(operand: &mut Expr, params: &mut Vec<Param>) {
     let place = match operand {
-        Expr::Cast { expr, .. } => return lift(expr, params),
+        Expr::Cast {
+            expr, data_type, ..
+        } if reads_text_alone(data_type) => return lift(expr, params),
         Expr::Value(place) => place,
         _ => return,
     };

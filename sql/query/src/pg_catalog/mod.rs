@@ -26,6 +26,7 @@ mod fixed_names;
 mod full_names;
 mod functions;
 mod information_schema;
+mod locks;
 mod objects;
 mod oids;
 mod pg_types;
@@ -44,6 +45,8 @@ use std::sync::{Arc, PoisonError};
 
 use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::TableProvider;
+
+use crate::system::SystemFacts;
 
 pub use calls::TYPE_OF;
 pub use fixed_names::{INFORMATION_SCHEMA, PG_CATALOG, is_schema};
@@ -74,7 +77,7 @@ pub fn column_names(schema: &str, name: &str) -> Option<Vec<String>> {
 pub fn table(
     schema: &str,
     name: &str,
-    catalog: &PgCatalog,
+    (catalog, facts): (&PgCatalog, &dyn SystemFacts),
 ) -> Result<Option<Arc<dyn TableProvider>>> {
     let Some(definition) = definitions::find(schema, name) else {
         return Ok(None);
@@ -88,11 +91,14 @@ pub fn table(
     if let Some(table) = filled().get(&definition.oid) {
         return Ok(Some(Arc::clone(table)));
     }
-    let rows = match schema {
-        PG_CATALOG => tables::rows(definition, catalog),
-        _ => information_schema::rows(definition, catalog),
+    let rows = match (schema, name) {
+        (PG_CATALOG, locks::PG_LOCKS) => {
+            locks::rows(definition, facts, &catalog.session()).map_err(Into::into)
+        }
+        (PG_CATALOG, _) => tables::rows(definition, catalog).map_err(Into::into),
+        _ => information_schema::rows(definition, catalog).map_err(Into::into),
     };
-    let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
+    let rows = rows.map_err(DataFusionError::External)?;
     let table: Arc<dyn TableProvider> = Arc::new(rows.table()?);
     filled().insert(definition.oid, Arc::clone(&table));
     Ok(Some(table))
@@ -102,7 +108,7 @@ pub fn table(
 pub fn is_always_empty(schema: &str, name: &str) -> bool {
     match schema {
         _ if definitions::find(schema, name).is_none() => false,
-        PG_CATALOG => tables::is_always_empty(name),
+        PG_CATALOG => name != locks::PG_LOCKS && tables::is_always_empty(name),
         _ => information_schema::is_always_empty(name),
     }
 }

@@ -661,10 +661,8 @@ fn collations(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()
 
 fn all_settings(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
     let changed = catalog.session().settings.map(|changed| &**changed);
-    let is_free = |name: &str| {
-        matches!(name, "timezone" | "intervalstyle" | settings::JSON_AS_JSON)
-            || name.contains("transaction")
-    };
+    let is_free =
+        |name: &str| matches!(name, "timezone" | "intervalstyle") || name.contains("transaction");
     let context = |name| if is_free(name) { "user" } else { "internal" };
     let fixed = settings::SETTINGS.iter().map(|of| (of, context(of.0)));
     let free = settings::DEFAULT_SETTINGS.iter().map(|of| (of, "user"));

@@ -144,6 +144,12 @@ pub fn add(columns: &mut [ResultColumn], plan: &LogicalPlan) {
     }
 }
 
+/// Returns true if a column of a plan's result is `json`, and not `jsonb`.
+pub fn is_plain_json(plan: &LogicalPlan, at: usize) -> bool {
+    convert::data_type(plan.schema().field(at)) == DataType::Json
+        && matches!(kinds(plan).get(at), Some(Kind::Json))
+}
+
 /// Returns the exact type of an expression over columns that come from tables or results.
 pub fn of_expr(expr: &Expr, schema: &DFSchema) -> Option<ExactType> {
     let field = expr.field(schema).ok()?;

@@ -239,7 +239,7 @@ fn problem(query: &Query, state: &SessionState) -> Option<&'static str> {
         }
         GroupByExpr::All(_) => true,
     };
-    if select.distinct.is_some() {
+    if !matches!(select.distinct, None | Some(sqlparser::ast::Distinct::All)) {
         return Some("is not allowed with DISTINCT clause");
     }
     if is_grouped {

@@ -27,6 +27,21 @@ pub(super) const ACTIVITY: Columns = &[
     ("keys_read", DataType::BigInt),
 ];
 
+/// An advisory lock that a client holds or waits for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AdvisoryLockRow {
+    /// The halves of a BIGINT, or the two INT.
+    pub numbers: [u32; 2],
+    /// True for two INT.
+    pub is_pair: bool,
+    /// The process id of the client.
+    pub pid: i32,
+    /// True for a shared lock.
+    pub is_shared: bool,
+    /// False while the client waits.
+    pub is_granted: bool,
+}
+
 /// A row of `system.activity`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActivityRow {

@@ -44,7 +44,7 @@ use types::temporary::is_temporary;
 use types::value::{DataType, Value};
 
 use activity::{ACTIVITY, activity};
-pub use activity::{ActivityRow, ActivityScope};
+pub use activity::{ActivityRow, ActivityScope, AdvisoryLockRow};
 use audit::{AUDIT_LOG, AuditLog};
 use constraints::{CONSTRAINTS, constraints};
 use file_locations::{FILE_LOCATIONS, file_locations};
@@ -127,6 +127,11 @@ pub trait SystemFacts: Send + Sync {
 
     /// Returns the activity of all members that respond. Blocks while it waits for them.
     fn activity(&self, _scope: &ActivityScope) -> types::Result<Vec<ActivityRow>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the advisory locks of the clients in a scope. Blocks while it waits for the members.
+    fn advisory_locks(&self, _scope: &ActivityScope) -> types::Result<Vec<AdvisoryLockRow>> {
         Ok(Vec::new())
     }
 

@@ -44,6 +44,7 @@ pub struct CompiledExpr {
     depends_on_session: bool,
     has_relative_time: bool,
     shows_instant: bool,
+    uses_zone: bool,
     is_volatile: bool,
 }
 
@@ -114,6 +115,7 @@ impl CompiledExpr {
             depends_on_session: false,
             has_relative_time: false,
             shows_instant: false,
+            uses_zone: false,
             is_volatile: false,
         }
     }
@@ -199,6 +201,12 @@ impl CompiledExpr {
     /// text.
     pub fn shows_instant(&self) -> bool {
         self.shows_instant
+    }
+
+    /// Returns true if the expression was compiled in another time zone than UTC, and can depend
+    /// on that zone.
+    pub fn uses_zone(&self) -> bool {
+        self.uses_zone
     }
 
     /// Returns true if each evaluation can return a different value, as `random()` does.
@@ -404,6 +412,7 @@ impl QueryEngine {
         compiled.depends_on_session = logical.depends_on_session;
         compiled.has_relative_time = logical.has_relative_time;
         compiled.shows_instant = logical.shows_instant;
+        compiled.uses_zone = logical.uses_zone;
         compiled.is_volatile = logical.expr.is_volatile();
         Ok(compiled)
     }
@@ -468,6 +477,7 @@ impl QueryEngine {
             depends_on_session: false,
             has_relative_time: false,
             shows_instant: false,
+            uses_zone: false,
             is_volatile: false,
         })
     }
@@ -547,6 +557,7 @@ fn compile_simple(
         depends_on_session: false,
         has_relative_time: false,
         shows_instant: false,
+        uses_zone: false,
         is_volatile: false,
     }))
 }

@@ -78,6 +78,7 @@ impl ExprPlanner<'_> {
         let (expr, is_relative, exact) = plan().map_err(|error| refusal(error, Phase::Planning))?;
         let shows_instant = conversion::shows_instant(&expr, &scope.schema);
         Ok(Logical {
+            uses_zone: !time_zone::is_utc() && conversion::takes_instant(&expr, &scope.schema),
             shows_instant: shows_instant.map_err(|error| refusal(error, Phase::Planning))?,
             expr,
             exact,
@@ -150,6 +151,8 @@ pub struct Logical {
     pub has_relative_time: bool,
     /// True if the expression converts a DATETIME to text.
     pub shows_instant: bool,
+    /// True if it was planned in another time zone than UTC, and can depend on that zone.
+    pub uses_zone: bool,
 }
 
 /// The columns that an expression can use.
@@ -171,7 +174,7 @@ impl Scope {
 
     /// Returns a scope with the columns of a table.
     pub fn table(table: &Table) -> Result<Scope> {
-        Scope::aliased(table, None)
+        Scope::new(table, stored_fields(table, None))
     }
 
     /// Returns a scope with the columns of a table that may have an alias.
@@ -196,7 +199,7 @@ impl Scope {
     /// of them can be NULL, because triggers run before NOT NULL is checked.
     pub fn trigger(table: &Table) -> Result<Scope> {
         let fields = ["new", "old"].into_iter();
-        let fields = fields.flat_map(|row| table_fields(table, Some(row)));
+        let fields = fields.flat_map(|row| stored_fields(table, Some(row)));
         let nullable = |(row, field): (Option<TableReference>, FieldRef)| {
             (row, Arc::new(field.as_ref().clone().with_nullable(true)))
         };
@@ -245,6 +248,19 @@ fn table_fields(table: &Table, alias: Option<&str>) -> Vec<(Option<TableReferenc
         .iter()
         .map(|f| (Some(qualifier.clone()), Arc::clone(f)))
         .collect()
+}
+
+/// Same as [`table_fields`], for stored expressions. A VARCHAR is a TEXT in these, because indexes
+/// have their values.
+fn stored_fields(table: &Table, alias: Option<&str>) -> Vec<(Option<TableReference>, FieldRef)> {
+    let mut fields = table_fields(table, alias);
+    for ((_, field), column) in fields.iter_mut().zip(&table.columns) {
+        if convert::is_varchar(field) {
+            let in_key = table.primary_key.contains(&column.id);
+            *field = Arc::new(convert::column_field(column, in_key));
+        }
+    }
+    fields
 }
 
 fn excluded(column: &str) -> String {

@@ -44,7 +44,7 @@ impl QueryEngine {
         session: &Session<'_>,
     ) -> Result<Option<IndexId>> {
         let planner = self.expr_planner(session);
-        let scope = Scope::table(table)?;
+        let scope = Scope::aliased(table, None)?;
         let planning = |error| refusal(error, Phase::Planning);
         let plan = |expr: &ast::Expr| -> Result<Expr> {
             let planned = planner.plan(&scope, expr, &[])?.expr;

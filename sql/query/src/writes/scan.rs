@@ -100,7 +100,7 @@ impl QueryEngine {
         session: &Session<'_>,
         params: &[Param],
     ) -> Result<(CompiledExpr, Vec<Expr>)> {
-        let scope = Scope::table(table)?;
+        let scope = Scope::aliased(table, None)?;
         let logical = self.logical(&scope, selection, session, params)?;
         let condition = self
             .physical(&scope, &logical.expr)

@@ -9,7 +9,7 @@ use storage::keys::catalog as keys;
 use types::schema::{Check, Table};
 use types::{Error, ErrorCode, SqlState};
 
-use super::expressions::{compile_check, text_in};
+use super::expressions::{compile_check, text_in, uses_session_zone};
 use crate::limits::CHECKS_MAX;
 use crate::plan::context::{Context, invalid};
 
@@ -30,7 +30,8 @@ pub(super) fn add_check(
         return Err(invalid(message).into());
     }
     let condition = text_in(context, &table.namespace, &constraint.condition, CHECK)?;
-    let depends_on_session = compile_check(context, table, &condition)?.depends_on_session();
+    let depends_on_session = compile_check(context, table, &condition)?.depends_on_session()
+        || uses_session_zone(context, table, &condition)?;
     let columns = columns_in(table, &condition)?;
     let column = columns.first().filter(|_| columns.len() == 1);
     let column = column.and_then(|only| table.column(*only));

@@ -154,6 +154,17 @@ pub(super) fn compile_check(
     Err(SqlState::Unsupported.invalid(message))
 }
 
+/// Returns true if a condition can have another value in another time zone, as `at::date` does.
+pub(super) fn uses_session_zone(
+    context: &Context<'_>,
+    table: &Table,
+    text: &str,
+) -> types::Result<bool> {
+    // Conversions that change nothing in UTC appear only in other zones.
+    let _zone = time_zone::TimeZone::parse("1")?.enter();
+    Ok(compile_for_session(context, table, &parse::expression(text)?)?.uses_zone())
+}
+
 /// Compiles the condition of an existing CHECK constraint, to check rows in this statement.
 pub(in crate::plan) fn compile_stored_check(
     context: &Context<'_>,

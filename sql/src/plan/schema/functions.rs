@@ -21,6 +21,15 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateFunction) ->
     let name = &create.name.name;
     check_new("function name", name)?;
     let found = context.writable_namespace(context.session.namespace_of(&create.name)?)?;
+    if let Some(first) = &create.searched_first
+        && *first != found.record.name
+    {
+        let message = format!(
+            "not supported: a function's search_path that begins with another namespace; write \
+             {first}. before the names of its types and sequences"
+        );
+        return Err(SqlState::Unsupported.invalid(message).into());
+    }
     let old = found.record.function(name);
     if old.is_some() && !create.or_replace {
         let message = format!("function \"{name}\" already exists with same argument types");

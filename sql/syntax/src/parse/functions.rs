@@ -1,17 +1,21 @@
 //! Parses CREATE, ALTER and DROP FUNCTION, each after the word FUNCTION. Only triggers have
 //! functions.
 
+use std::ops::ControlFlow;
+
+use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, TypedString};
 use sqlparser::tokenizer::{Location, Token};
 use types::limits::FUNCTION_MAX_BYTES;
 use types::{Error, Result};
 
 use super::blocks;
 use super::clauses::{cascade, drop_each, if_exists};
-use super::column_sequences::calls;
+use super::column_sequences::{called_sequence, calls, is_named};
 use super::no_effect::owner;
 use super::tokens::{Tokens, invalid, unsupported};
-use crate::names::QualifiedName;
+use crate::names::{QualifiedName, is_built_in_type};
 use crate::statement::{CreateFunction, DoStep, DropFunction, OwnedKind, Statement};
+use crate::visitors::visit_expressions_mut;
 
 /// Options that change nothing for the function of a trigger.
 const WITHOUT_EFFECT: [&[&str]; 10] = [
@@ -35,6 +39,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statem
         return Err(other_function(at));
     }
     let (mut body, mut language, mut is_definer) = (None, None, false);
+    let mut path = Vec::new();
     while !tokens.at_statement_end() {
         if body.is_none() && tokens.take_words(&["AS"]) {
             let at = tokens.location();
@@ -43,6 +48,11 @@ pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statem
             language = Some(tokens.name_or_string("a language")?);
         } else if tokens.take_words(&["SECURITY", "DEFINER"]) {
             is_definer = true;
+        } else if tokens.take_words(&["SET", "SEARCH_PATH"]) {
+            if !tokens.take(&Token::Eq) {
+                tokens.expect_words(&["TO"])?;
+            }
+            path = tokens.list(|tokens| tokens.name_or_string_any("a namespace"))?;
         } else if !ignored_option(tokens)? {
             return Err(tokens.expected("AS, LANGUAGE or the end of the statement"));
         }
@@ -65,29 +75,52 @@ pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statem
                        option to get the user who writes the row";
         return Err(unsupported(message, at));
     }
+    let is_own = |name: &String| !["", "pg_catalog", "pg_temp"].contains(&name.as_str());
+    let has_names = || block.expressions().into_iter().any(needs_path);
     let mut steps = block.all_steps().into_iter();
     Ok(Statement::CreateFunction(Box::new(CreateFunction {
         name,
         or_replace,
         raises: steps.any(|step| matches!(step, DoStep::Raise(_))),
+        searched_first: path.into_iter().find(is_own).filter(|_| has_names()),
         body,
     })))
 }
 
-/// Takes an option without an effect, if one is next. The names in a function never depend on a
-/// search path.
+/// Returns true if an expression may name a type or a sequence without its namespace.
+fn needs_path(expr: &Expr) -> bool {
+    fn is_unqualified(of: &DataType) -> bool {
+        match of {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => is_unqualified(item),
+            DataType::Custom(name, _) => QualifiedName::of(name)
+                .is_some_and(|of| of.namespace.is_none() && !is_built_in_type(&of.name)),
+            _ => false,
+        }
+    }
+    let found = visit_expressions_mut(&mut expr.clone(), |part| {
+        let needs = match part {
+            Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
+                is_unqualified(data_type)
+            }
+            Expr::Function(call) if is_named(call, &["currval", "nextval", "setval"]) => {
+                called_sequence(part).is_none_or(|name| !name.contains('.'))
+            }
+            _ => false,
+        };
+        match needs {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    });
+    found.is_break()
+}
+
+/// Takes an option without an effect, if one is next.
 fn ignored_option(tokens: &mut Tokens<'_>) -> Result<bool> {
     if tokens.take_words(&["COST"]) {
-        tokens.number::<f64>("a cost")?;
-    } else if tokens.take_words(&["SET", "SEARCH_PATH"]) {
-        if !tokens.take(&Token::Eq) {
-            tokens.expect_words(&["TO"])?;
-        }
-        tokens.list(|tokens| tokens.name_or_string_any("a namespace"))?;
-    } else {
-        return Ok(WITHOUT_EFFECT.iter().any(|words| tokens.take_words(words)));
+        return tokens.number::<f64>("a cost").map(|_| true);
     }
-    Ok(true)
+    Ok(WITHOUT_EFFECT.iter().any(|words| tokens.take_words(words)))
 }
 
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {

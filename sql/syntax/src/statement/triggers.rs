@@ -13,6 +13,8 @@ pub struct CreateFunction {
     pub or_replace: bool,
     /// True if the block contains RAISE.
     pub raises: bool,
+    /// The first namespace in `SET search_path`, if the block has names that depend on the path.
+    pub searched_first: Option<String>,
     /// The block, which [`crate::parse::function_body`] accepts.
     pub body: String,
 }

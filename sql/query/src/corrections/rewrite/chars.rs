@@ -8,13 +8,16 @@
 //! The field of a result has the length, so that its values are padded when they are sent to the
 //! client. A value that would have blanks, among values of other lengths, is refused.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres;
 use sql_functions::refuse;
-use sql_functions::values::type_names::{Modifier, modifier};
+use sql_functions::values::type_names::{self, Modifier, modifier};
 use sql_functions::values::{convert, lists, wire_types};
 use types::value::DataType;
 
@@ -78,6 +81,23 @@ pub fn text(expr: Expr, schema: &DFSchema) -> Expr {
         Some(_) => as_field(expr, convert::field("", DataType::Text, true)),
         None => expr,
     }
+}
+
+/// Removes the name that [`type_names`] gives to TEXT for the planner. A constant with blanks at
+/// the end stays a VARCHAR, because a comparison with a CHAR ignores them then.
+///
+/// # Errors
+/// Never, because the search cannot fail.
+pub fn target_of_cast(operand: &Expr, to: FieldRef) -> Result<FieldRef> {
+    let has_blanks = |part: &Expr| {
+        let text = part.as_literal().and_then(|of| of.try_as_str().flatten());
+        Ok(text.is_some_and(|text| text.ends_with(' ')))
+    };
+    let is_varchar = type_names::is_varchar(&to) && !operand.any_column_refs();
+    Ok(match is_varchar && operand.exists(has_blanks)? {
+        true => to,
+        false => Arc::new(Arc::unwrap_or_clone(to).with_name("")),
+    })
 }
 
 /// Returns `CAST(expr AS BPCHAR)`.

@@ -22,6 +22,7 @@ use types::value::DataType;
 use super::operands::{self, Operand};
 use super::{arrays, chars, conversion, enum_arrays, rows};
 use crate::pg_catalog;
+use crate::select::exact_types;
 
 /// Types of the same kind can be compared with each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -426,8 +427,8 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let widest = widest.max_by_key(|expr| type_rank(expr, schema));
     let of = Operand::of(widest.unwrap_or(&known), schema);
     let wanted = field_of(&known);
-    let is_plain_json = matches!(known, Expr::Column(_))
-        && wanted.as_deref().is_some_and(convert::is_declared_json);
+    let is_plain_json = wanted.as_deref().map(convert::data_type) == Some(DataType::Json)
+        && exact_types::of_expr(&known, schema).is_some_and(|of| of.fields.is_empty());
     let fields: Vec<FieldRef> = exprs.iter().filter_map(field_of).collect();
     let is_row = |field: &FieldRef| lists::innermost(field).0.data_type().is_nested();
     let exprs = match fields.iter().any(is_row) {

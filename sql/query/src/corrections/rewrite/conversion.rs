@@ -138,7 +138,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         || !is_known(to, wanted)
         || (modifier.is_none() && is_widening(given, wanted) && !is_of_oid);
     if is_plain && !is_ours {
-        return Ok(arrow_cast(expr, to, is_try));
+        return Ok(plain_cast(expr, to, is_try));
     }
     let expr = match &expr {
         // The number may be too large for a BIGINT, so convert its text.
@@ -146,6 +146,16 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         _ => expr,
     };
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
+}
+
+/// Same as [`arrow_cast`], but a NULL stays JSONB. Only our conversion tells JSONB from JSON.
+fn plain_cast(expr: Expr, to: &FieldRef, is_try: bool) -> Expr {
+    let is_null = matches!(expr, Expr::Literal(ScalarValue::Null, _));
+    let cast = arrow_cast(expr, to, is_try);
+    match modifier(to) {
+        jsonb @ Some(Modifier::Jsonb) if is_null => converted(cast, Arc::clone(to), jsonb, is_try),
+        _ => cast,
+    }
 }
 
 /// Gives a text the layout of TEXT. Some of DataFusion's functions, such as `md5` and `string_agg`,
@@ -347,20 +357,35 @@ pub fn as_double(expr: Expr) -> Expr {
 }
 
 /// Returns true if an expression contains a function or cast whose argument or result is a
-/// DATETIME. The value can then depend on the time zone of the session.
+/// DATETIME, and whose value can therefore depend on the time zone of the session.
 pub fn takes_instant(expr: &Expr, schema: &DFSchema) -> bool {
     let is_instant = |expr: &Expr| {
         let of = expr.get_type(schema);
         of.is_ok_and(|of| convert::is_instant(&of))
     };
+    let is_local =
+        |expr: &Expr| !is_instant(expr) && expr.get_type(schema).is_ok_and(|of| of.is_temporal());
     let found = expr.exists(|expr| {
         Ok(match expr {
+            Expr::ScalarFunction(call) if ignores_zone(call) && !call.args.iter().any(is_local) => {
+                false
+            }
             Expr::ScalarFunction(call) => is_instant(expr) || call.args.iter().any(is_instant),
             Expr::Cast(cast) => is_instant(expr) || is_instant(&cast.expr),
             _ => false,
         })
     });
     found.unwrap_or(true)
+}
+
+/// Returns true if a call reads no time zone of the session for its DATETIMEs.
+fn ignores_zone(call: &ScalarFunction) -> bool {
+    match call.func.name() {
+        "coalesce" | "greatest" | "isfinite" | "least" | "now" | "nullif" => true,
+        "timestamp_difference" | "timezone" => true,
+        "extract" => call.args.first() == Some(&lit("EPOCH")),
+        _ => false,
+    }
 }
 
 /// Returns true for a cast that runs as a call of our function and not as a cast of Arrow.

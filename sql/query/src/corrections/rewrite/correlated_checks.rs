@@ -50,7 +50,10 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema, counts_rows: boo
             LogicalPlan::Subquery(subquery) => &subquery.subquery,
             LogicalPlan::Projection(projection) => &projection.input,
             LogicalPlan::SubqueryAlias(alias) => &alias.input,
-            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with)) => &with.continuation,
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with)) => {
+                is_projected_only = false;
+                &with.continuation
+            }
             node => {
                 if is_ungrouped_aggregate(node) && !is_projected_only {
                     return Ok(true);

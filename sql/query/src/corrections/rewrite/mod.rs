@@ -127,7 +127,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, internal_datafusion_err, internal_err};
+use datafusion::common::{DFSchema, Result, internal_datafusion_err, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::{
     AggregateFunction, Between, Case, Cast, InList, Like, ScalarFunction, TryCast, WindowFunction,
 };
@@ -183,7 +183,8 @@ pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<
             Expr::GroupingSet(_) => expr.map_children(named),
             expr => named(expr),
         })?;
-        node.map_data(LogicalPlan::recompute_schema)?
+        node.map_data(|node| row_keys::of_distinct_on(node, &schema))?
+            .map_data(LogicalPlan::recompute_schema)?
             .map_data(whole_literals::typed_values)?
             .transform_data(result_types::plan)
     })
@@ -264,8 +265,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
                 composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
             }
             Expr::Cast(Cast { expr, field }) => {
-                // `type_names` gives TEXT a name, which only the planner needs.
-                let field = Arc::new(Arc::unwrap_or_clone(field).with_name(""));
+                let field = chars::target_of_cast(&expr, field)?;
                 domains::cast(*expr, &field, schema, compile).map(Transformed::yes)
             }
             Expr::TryCast(TryCast { expr, field }) => {
@@ -334,6 +334,7 @@ fn rewrite_window(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowF
         key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
     }
     window_frames::typed(&mut params.partition_by, &params.order_by, schema)?;
+    row_keys::keep_inner_nulls(&mut params.order_by, schema)?;
     numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
     if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
         let function = lenient::strict_aggregate(function);
@@ -354,6 +355,9 @@ fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<A
     chars::check_aggregate(call.func.name(), &call.params.args, schema)?;
     missing_functions::check_aggregate(call.func.name(), &call.params.args, schema)?;
     comparable::check_order(call.params.order_by.iter().map(|key| &key.expr), schema)?;
+    if row_keys::keep_inner_nulls(&mut call.params.order_by, schema)? && call.params.distinct {
+        return not_impl_err!("DISTINCT with NULLS FIRST or NULLS LAST for arrays and rows");
+    }
     array_calls::extreme(&mut call, schema)?;
     numerics::convert_aggregated(call.func.name(), &mut call.params.args, schema);
     call.func = lenient::strict_aggregate(call.func);

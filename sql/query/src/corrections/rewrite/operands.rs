@@ -7,12 +7,14 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
+use datafusion::functions::string::expr_fn::rtrim;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::lists::array_functions;
 use sql_functions::refuse;
 use sql_functions::values::assignment::normalized;
+use sql_functions::values::type_names;
 use sql_functions::values::{
     array_text, cast, convert, enums, lists, numbers, numerics, wire_types,
 };
@@ -290,8 +292,12 @@ fn check_digits(text: &str, array: &Value, element: ElementType) -> Result<()> {
 
 /// Converts a DECIMAL column or expression to DOUBLE if it is compared with a FLOAT or DOUBLE,
 /// because a DECIMAL cannot represent every DOUBLE. Does the same with an integer that is compared
-/// with a REAL, which cannot represent every integer.
+/// with a REAL, which cannot represent every integer. A VARCHAR next to a CHAR loses its blanks at
+/// the end.
 pub fn widen(expr: Expr, of: &Operand, other: &Operand) -> Expr {
+    if other.is_char() && is_varchar(&expr, of) {
+        return rtrim(vec![expr, lit(" ")]);
+    }
     let is_rounded =
         other.is_real() && matches!(of.arrow(), Some(ArrowType::Int32 | ArrowType::Int64));
     match !of.is_literal && (is_rounded || (of.is_decimal() && other.is_float())) {
@@ -300,12 +306,25 @@ pub fn widen(expr: Expr, of: &Operand, other: &Operand) -> Expr {
     }
 }
 
-/// Same as [`match_type`], but also applies [`widen`] if the other operand is a REAL.
+/// Returns true for a VARCHAR column, and for a constant with a cast to VARCHAR. The cast of a
+/// column does not count, because indexes have the values of such comparisons.
+fn is_varchar(expr: &Expr, of: &Operand) -> bool {
+    let to = match expr {
+        Expr::Cast(cast) => Some(&*cast.field),
+        _ => super::conversion::target(expr),
+    };
+    match to {
+        Some(to) => type_names::is_varchar(to) && !expr.any_column_refs(),
+        None => of.field.as_deref().is_some_and(convert::is_varchar),
+    }
+}
+
+/// Same as [`match_type`], but also applies [`widen`] if the other operand is a REAL or a CHAR.
 ///
 /// # Errors
 /// As [`match_type`].
 pub fn compared_with(expr: Expr, other: &Operand, schema: &DFSchema) -> Result<Expr> {
-    if !other.is_real() {
+    if !other.is_real() && !other.is_char() {
         return match_type(expr, other);
     }
     let of = Operand::of(&expr, schema);

@@ -11,6 +11,9 @@
 //! Groups that are sorted by their unique keys are also sorted by any further columns, so
 //! DataFusion omits that sort too. But after a projection it takes other columns for the unique
 //! ones, or loses track of them and rejects its own plan. [`HideUniqueKeys`] keeps the sort.
+//!
+//! DataFusion also rejects its plan for a sorted UNION whose inputs have equal columns, because it
+//! sorts them by only one of these. [`HideEqualColumns`] keeps that sort.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,6 +23,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Constraints, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{Distribution, EquivalenceProperties};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -27,6 +31,7 @@ use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
@@ -50,6 +55,7 @@ pub fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let sorting = rules.iter().position(|rule| rule.name() == SORTING_RULE);
     rules.insert(sorting.unwrap_or(0), Arc::new(HideBuildOrder));
     rules.insert(sorting.unwrap_or(0), Arc::new(HideUniqueKeys));
+    rules.insert(sorting.unwrap_or(0), Arc::new(HideEqualColumns));
     rules.insert(sorting.unwrap_or(0), Arc::new(MergeJoinedPartitions));
     rules.insert(0, Arc::new(KeepSorts));
     rules.insert(0, Arc::new(SequencesByRow));
@@ -154,6 +160,38 @@ impl PhysicalOptimizerRule for HideUniqueKeys {
             }
             let hiding = HideProperty::new(plan, Property::UniqueKeys);
             Ok(Transformed::yes(Arc::new(hiding)))
+        })
+        .data()
+    }
+}
+
+/// Hides the order and the equalities of each input of a UNION that has two equal columns.
+#[derive(Debug)]
+struct HideEqualColumns;
+
+impl PhysicalOptimizerRule for HideEqualColumns {
+    rule_named!("HideEqualColumns");
+
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let has_equal_columns = |rows: &Arc<dyn ExecutionPlan>| {
+            let mut classes = rows.equivalence_properties().eq_group().iter();
+            classes.any(|class| class.iter().filter(|of| of.is::<Column>()).count() > 1)
+        };
+        plan.transform_up(|plan| {
+            if !plan.is::<UnionExec>() || !plan.children().into_iter().any(has_equal_columns) {
+                return Ok(Transformed::no(plan));
+            }
+            let children = plan.children().into_iter();
+            let children = children.map(|child| match has_equal_columns(child) {
+                true => Arc::new(HideProperty::new(Arc::clone(child), Property::Order)),
+                false => Arc::clone(child),
+            });
+            let children = children.collect();
+            replace_children_if_necessary(plan, children).map(Transformed::yes)
         })
         .data()
     }

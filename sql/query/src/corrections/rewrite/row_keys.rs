@@ -10,10 +10,10 @@ use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Fields};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::functions::core::expr_fn::r#struct;
-use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::expr::{Case, Sort};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    ColumnarValue, Distinct, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
@@ -41,6 +41,36 @@ pub fn sort_key(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         parts.extend([value.clone().is_null(), sort_key(value, schema)?]);
     }
     Ok(unless_null(row, parts))
+}
+
+/// Keeps NULLS FIRST and NULLS LAST from moving the NULLs inside of arrays and rows, in the ORDER
+/// BY of an aggregate or a window. Returns true if a key was replaced.
+///
+/// # Errors
+/// As [`sort_key`].
+pub fn keep_inner_nulls(keys: &mut [Sort], schema: &DFSchema) -> Result<bool> {
+    let mut is_replaced = false;
+    for key in keys.iter_mut().filter(|key| key.nulls_first == key.asc) {
+        if key.expr.get_type(schema).is_ok_and(|of| of.is_nested()) {
+            key.expr = sort_key(std::mem::take(&mut key.expr), schema)?;
+            is_replaced = true;
+        }
+    }
+    Ok(is_replaced)
+}
+
+/// Applies [`keep_inner_nulls`] to the keys by which DISTINCT ON chooses a row of each group.
+///
+/// # Errors
+/// As [`sort_key`].
+pub fn of_distinct_on(mut node: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
+    if let LogicalPlan::Distinct(Distinct::On(distinct)) = &mut node
+        && let Some(keys) = &mut distinct.sort_expr
+        && let Some(keys) = keys.get_mut(distinct.on_expr.len()..)
+    {
+        keep_inner_nulls(keys, schema)?;
+    }
+    Ok(node)
 }
 
 /// Returns a row of the values in `parts`, which is NULL where `row` is NULL.

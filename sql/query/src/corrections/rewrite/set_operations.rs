@@ -2,10 +2,11 @@
 //! returns the types of the left side for EXCEPT and INTERSECT, converts DOUBLE to DECIMAL, and
 //! numbers to text next to a string literal.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{
@@ -18,6 +19,7 @@ use types::value::DataType;
 
 use super::operands::{self, Operand};
 use super::{chars, comparable, conversion, multisets};
+use crate::select::exact_types;
 
 /// Converts the columns of a set operation to common types. Other plans stay unchanged.
 ///
@@ -123,11 +125,31 @@ fn union_of_one_type(mut union: Union) -> Result<LogicalPlan> {
     };
     let common = (0..union.schema.fields().len()).map(common);
     let common: Vec<Option<DataType>> = common.collect::<Result<_>>()?;
-    let inputs = union.inputs.iter().map(|input| converted(input, &common));
+    let inputs = union.inputs.iter();
+    let inputs = inputs.map(|input| with_unique_names(converted(input, &common)?, &union.schema));
     // Create a new UNION, because the types of its inputs may have changed since the planner
     // created it.
     let inputs = inputs.collect::<Result<_>>()?;
     Union::try_new_with_loose_types(inputs).map(LogicalPlan::Union)
+}
+
+/// Gives the columns of a query the names of its UNION if two of them have the same name, as `a.id`
+/// and `b.id` do. DataFusion drops the names of their tables when it converts them.
+fn with_unique_names(input: Arc<LogicalPlan>, union: &DFSchema) -> Result<Arc<LogicalPlan>> {
+    let fields = input.schema().fields();
+    if fields
+        .iter()
+        .map(|of| of.name())
+        .collect::<BTreeSet<_>>()
+        .len()
+        == fields.len()
+    {
+        return Ok(input);
+    }
+    let columns = input.schema().columns().into_iter().zip(union.fields());
+    let columns = columns.map(|(column, field)| Expr::Column(column).alias(field.name()));
+    let renamed = Projection::try_new(columns.collect(), input)?;
+    Ok(Arc::new(LogicalPlan::Projection(renamed)))
 }
 
 /// Converts the rows in the columns of these queries as [`mixed_rows`] describes.
@@ -213,9 +235,14 @@ fn type_literals(inputs: &mut [Arc<LogicalPlan>]) -> Result<()> {
         };
         let column = Expr::Column(Column::from(known.schema().qualified_field(at)));
         let of = Operand::of(&column, known.schema());
+        let is_plain_json = exact_types::is_plain_json(known, at);
+        let typed = |literal| match is_plain_json {
+            true => operands::as_plain_json(literal),
+            false => operands::match_type(literal, &of),
+        };
         for input in &mut *inputs {
             if has_literal(input, at) {
-                *input = with_literal(input, at, &of)?;
+                *input = with_literal(input, at, &typed)?;
             }
         }
     }
@@ -244,29 +271,33 @@ fn has_literal(plan: &LogicalPlan, at: usize) -> bool {
 }
 
 /// Converts the literal that [`has_literal`] has found.
-fn with_literal(plan: &LogicalPlan, at: usize, of: &Operand) -> Result<Arc<LogicalPlan>> {
+fn with_literal(
+    plan: &LogicalPlan,
+    at: usize,
+    typed: &dyn Fn(Expr) -> Result<Expr>,
+) -> Result<Arc<LogicalPlan>> {
     Ok(Arc::new(match plan {
         LogicalPlan::Projection(projection) if multisets::is_numbered(projection) => {
-            let input = with_literal(&projection.input, at, of)?;
+            let input = with_literal(&projection.input, at, typed)?;
             LogicalPlan::Projection(Projection::try_new(projection.expr.clone(), input)?)
         }
         LogicalPlan::Projection(projection) => {
             let mut exprs = projection.expr.clone();
             let (relation, name) = exprs[at].qualified_name();
             let literal = std::mem::take(&mut exprs[at]).unalias();
-            exprs[at] = operands::match_type(literal, of)?.alias_qualified(relation, name);
+            exprs[at] = typed(literal)?.alias_qualified(relation, name);
             let input = Arc::clone(&projection.input);
             LogicalPlan::Projection(Projection::try_new(exprs, input)?)
         }
         LogicalPlan::Distinct(Distinct::All(input)) => {
-            LogicalPlan::Distinct(Distinct::All(with_literal(input, at, of)?))
+            LogicalPlan::Distinct(Distinct::All(with_literal(input, at, typed)?))
         }
         LogicalPlan::SubqueryAlias(alias) => {
-            let input = with_literal(&alias.input, at, of)?;
+            let input = with_literal(&alias.input, at, typed)?;
             LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias.clone())?)
         }
         LogicalPlan::Window(window) => {
-            let input = with_literal(&window.input, at, of)?;
+            let input = with_literal(&window.input, at, typed)?;
             LogicalPlan::Window(Window::try_new(window.window_expr.clone(), input)?)
         }
         other => other.clone(),

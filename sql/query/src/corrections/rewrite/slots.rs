@@ -61,6 +61,8 @@ impl Kind {
             Value::SmallInt(_) | Value::Int(_) | Value::BigInt(_) => DataType::Int,
             Value::Boolean(_) => DataType::Boolean,
             Value::Double(_) => DataType::Double,
+            // Whether these blanks count depends on a cast and on the other operand.
+            Value::Text(text) if text.ends_with(' ') => return Kind::Other,
             Value::Text(_) => DataType::Text,
             Value::Timestamp(_) => DataType::Timestamp,
             Value::DateTime(_) => DataType::DateTime,

@@ -137,6 +137,13 @@ fn typed(element: Expr, of: &DataType) -> Expr {
         | DataType::Time(Some(_), _)
         | DataType::Numeric(Precision(_) | PrecisionAndScale(..))
         | DataType::Decimal(Precision(_) | PrecisionAndScale(..)) => true,
+        DataType::Varchar(Some(_)) | DataType::CharacterVarying(Some(_)) => true,
+        DataType::Double(_)
+        | DataType::DoublePrecision
+        | DataType::Float(_)
+        | DataType::Float8
+        | DataType::Numeric(_)
+        | DataType::Decimal(_) => text.is_some_and(|text| text.parse::<i16>().is_err()),
         DataType::Date => text.is_some_and(|text| text.contains(':')),
         _ => false,
     };

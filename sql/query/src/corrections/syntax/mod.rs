@@ -85,6 +85,7 @@ pub mod row_limit;
 pub mod search_cycle;
 pub mod set_functions;
 pub mod sorted_sets;
+pub mod subquery_names;
 mod times;
 pub mod unnest_aliases;
 pub mod using;

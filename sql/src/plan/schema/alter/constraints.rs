@@ -158,12 +158,17 @@ impl Edit<'_> {
     /// its keywords and the rest.
     fn check_rows(&mut self, at: usize, change: (&str, &str)) -> Result<()> {
         let rows = self.all_rows()?;
+        let check = &self.table.checks[at];
+        let condition = compile_stored_check(self.context, &self.table, check)?;
         let Some(rows) = rows else {
+            if condition.uses_zone() {
+                let message = "not supported: checking a large table in the session's time zone; \
+                               write AT TIME ZONE in the constraint, or SET TIME ZONE 'UTC' first";
+                return Err(SqlState::Unsupported.invalid(message).into());
+            }
             self.table.checks[at].checked_by = Some(self.start_check(change)?);
             return Ok(());
         };
-        let check = &self.table.checks[at];
-        let condition = compile_stored_check(self.context, &self.table, check)?;
         let rows: Vec<_> = rows.iter().map(|row| row.values.as_slice()).collect();
         for rows in rows.chunks(ROWS_AT_ONCE_MAX) {
             work::step(rows.len())?;

@@ -75,6 +75,9 @@ pub const SAVEPOINTS_MAX: usize = 1_000;
 /// Maximum number of locked rows that the leader remembers. Beyond: other transactions do not wait
 /// for further locked rows, and fail when they commit if they conflict.
 pub const ROW_LOCKS_MAX: usize = 100_000;
+/// Number of committed locks on unchanged rows that the leader remembers at least. Beyond: an older
+/// transaction that locks or changes a row has to move to a later state, or gets SQLSTATE 40001.
+pub const COMMITTED_LOCKS_MAX: usize = 450_000;
 /// Longest time for which writers wait for one transaction that has locked or changed their rows.
 /// For that of a `dba`, only the time between its requests counts.
 /// Beyond: they go on, and the first of them to commit wins.

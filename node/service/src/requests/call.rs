@@ -436,6 +436,15 @@ impl CallFailure {
         matches!(self, CallFailure::Error(error) if error.retry_after_seconds().is_some())
     }
 
+    /// Returns true unless the call has certainly had no effect.
+    pub fn may_have_applied(&self) -> bool {
+        match self {
+            CallFailure::NotLeader => false,
+            CallFailure::Error(error) => error.maybe_applied,
+            CallFailure::Lost(_) => true,
+        }
+    }
+
     /// Returns an error with a code and a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> CallFailure {
         CallFailure::Error(Error::new(code, message))

@@ -59,7 +59,8 @@ impl ClientSession {
         self.time_zone.is_some().then(|| chosen.unwrap_or_default())
     }
 
-    /// Returns true with `json_as_json = all`, see [`sql::ResultColumn::exact`].
+    /// Returns true if the client sees the types in [`sql::ResultColumn::exact`]. Each PostgreSQL
+    /// client does, unless its node still runs 27dd1a1a.
     pub fn has_exact_types(&self) -> bool {
         let chosen = self.settings.get(JSON_AS_JSON);
         chosen.is_some_and(|value| value == JsonAsJson::All.name())

@@ -15,6 +15,7 @@ use types::ids::LogIndex;
 use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState};
 
+use super::activity::pid_of;
 use super::context::{RequestContext, StatementResult};
 use super::locks::{Client, LockKey, Wanted};
 use super::planning::StatementSession;
@@ -111,6 +112,8 @@ pub(super) async fn call_all(
             key: LockKey::Advisory(key),
             is_shared: function.is_shared,
         };
+        let pid = pid_of(cx.call, client.transaction.as_deref());
+        service.locks.note_client(owner, &cx.caller()?.user, pid);
         let is_done = if function.action == AdvisoryAction::Unlock {
             service.sessions.settle_before(deadline, owner).await?;
             service.locks.release(owner, &wanted)

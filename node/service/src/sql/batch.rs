@@ -238,10 +238,9 @@ impl<'a> StatementBatch<'a> {
     /// Returns the error of the request. Statements committed before the error stay committed, so
     /// the whole request may only be retried with an idempotency key.
     fn failed(&self, at: usize, failure: CallFailure) -> CallFailure {
-        let committed = self
-            .results
-            .iter()
-            .any(|result| result.set.receipt.is_some());
+        let is_commit = |result: &StatementResult| result.set.receipt.is_some();
+        let last_commit = self.results.iter().rposition(is_commit);
+        let committed = last_commit.is_some();
         let repeatable = self.cx.call.idempotency_key.is_some();
         let statement = u32::try_from(at).unwrap_or(u32::MAX);
         let mut error: Error = match failure {
@@ -255,6 +254,9 @@ impl<'a> StatementBatch<'a> {
         let kind = self.cx.statements.get(at).map(Statement::kind);
         self.cx.service.metrics.statement_failed(kind, error.code);
         error.maybe_applied |= committed && !repeatable && error.retryable();
+        if let Some(last) = last_commit {
+            error = error.after_commits(u32::try_from(last + 1).unwrap_or(u32::MAX));
+        }
         CallFailure::Error(error.at_statement(statement))
     }
 }

@@ -219,6 +219,7 @@ impl SystemFacts for ClusterFacts {
             cancel: None,
             unlisted: false,
             wake_ups: false,
+            locks: false,
         };
         Ok(self.inspector.ask(question, self.silent_members())?.rows)
     }
@@ -229,6 +230,7 @@ impl SystemFacts for ClusterFacts {
             cancel: None,
             unlisted: true,
             wake_ups: false,
+            locks: false,
         };
         Ok(self.inspector.ask(question, BTreeSet::new())?.unlisted)
     }
@@ -239,11 +241,26 @@ impl SystemFacts for ClusterFacts {
             cancel: None,
             unlisted: false,
             wake_ups: true,
+            locks: false,
         };
         Ok(self
             .inspector
             .ask(question, self.silent_members())?
             .wake_ups)
+    }
+
+    fn advisory_locks(
+        &self,
+        scope: &ActivityScope,
+    ) -> types::Result<Vec<sql::query::AdvisoryLockRow>> {
+        let question = Inspection {
+            scope: scope.clone(),
+            cancel: None,
+            unlisted: false,
+            wake_ups: false,
+            locks: true,
+        };
+        Ok(self.inspector.ask(question, self.silent_members())?.locks)
     }
 
     fn cancel(&self, pid: i32, scope: &ActivityScope) -> types::Result<bool> {
@@ -252,6 +269,7 @@ impl SystemFacts for ClusterFacts {
             cancel: Some(pid),
             unlisted: false,
             wake_ups: false,
+            locks: false,
         };
         // Ask all members, because one that was silent a moment ago may run the statement.
         Ok(self.inspector.ask(question, BTreeSet::new())?.is_cancelled)

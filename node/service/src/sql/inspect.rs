@@ -1,4 +1,4 @@
-//! Asks all members for their activity, unlisted statements or wake-ups, or to cancel a statement.
+//! Asks all members for their activity, locks, unlisted statements or wake-ups, or to cancel.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use raft::Raft;
 use serde::{Deserialize, Serialize};
 use sql::allow_list::UnlistedStatement;
-use sql::query::{ActivityRow, ActivityScope, WakeUpStatus};
+use sql::query::{ActivityRow, ActivityScope, AdvisoryLockRow, WakeUpStatus};
 use tokio::sync::mpsc;
 use types::ids::NodeId;
 use types::{Error, ErrorCode, Result};
@@ -39,6 +39,9 @@ pub struct Inspection {
     /// True to list the status of wake-ups, instead of the activity.
     #[serde(default)]
     pub wake_ups: bool,
+    /// True to list the advisory locks, instead of the activity.
+    #[serde(default)]
+    pub locks: bool,
 }
 
 /// The response of [`Inspect`].
@@ -54,6 +57,9 @@ pub struct Inspected {
     /// The status of wake-ups, which only the leader has.
     #[serde(default)]
     pub wake_ups: Vec<WakeUpStatus>,
+    /// The advisory locks, which only the leader has.
+    #[serde(default)]
+    pub locks: Vec<AdvisoryLockRow>,
 }
 
 impl Handler for Inspect {
@@ -78,6 +84,7 @@ impl Handler for Inspect {
             cancel,
             unlisted,
             wake_ups,
+            locks,
         }): Json<Inspection>,
         context: CallContext<'_>,
     ) -> HandlerResult<Inspected> {
@@ -90,6 +97,10 @@ impl Handler for Inspect {
                     || service.open.end_idle(pid, &scope);
             }
             None if wake_ups => inspected.wake_ups = service.topics.wake_up_status(),
+            None if locks => {
+                service.sessions.forget_before(raft.leadership().term);
+                inspected.locks = service.locks.advisory(&scope);
+            }
             None if unlisted => {
                 let view = service
                     .consensus
@@ -192,6 +203,7 @@ pub(crate) async fn cancel_own(pid: i32, user: &str, raft: &Raft, calls: &dyn Ca
         cancel: Some(pid),
         unlisted: false,
         wake_ups: false,
+        locks: false,
     };
     let here = raft.node_id();
     let leader = raft.leadership().leader.filter(|id| *id != here);
@@ -217,6 +229,7 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
             all.rows.extend(one.rows);
             all.unlisted.extend(one.unlisted);
             all.wake_ups.extend(one.wake_ups);
+            all.locks.extend(one.locks);
             all.is_cancelled = one.is_cancelled;
         }
     }

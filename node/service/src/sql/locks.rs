@@ -2,10 +2,13 @@
 //! advisory locks.
 //!
 //! They end with the leadership, and are never written to the log. A lock on a row only decides who
-//! waits: apply checks that the rows of a transaction are unchanged. An advisory lock belongs to a
-//! transaction or a session, and both can only write while this node leads in the same term.
+//! waits: apply checks that the rows of a transaction are unchanged, and [`commits`] that nobody
+//! else has locked them. An advisory lock belongs to a transaction or a session, and both can only
+//! write while this node leads in the same term.
 
+pub(super) mod commits;
 pub(super) mod hold_session;
+mod listing;
 pub(super) mod row_locks;
 pub(super) mod sessions;
 mod takeover;
@@ -17,8 +20,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use sql::RowLock;
 use sql::statement::AdvisoryKey;
 use tokio::sync::{Notify, watch};
+use types::command::{Command, CommandKind};
 use types::ids::{LogIndex, TableId};
 use types::schema::Role;
 use types::{ErrorCode, Result, SqlState};
@@ -109,6 +114,7 @@ struct Table {
     in_flight: HashMap<u64, writers::Flight>,
     /// The last number that a holder or a write in flight has got.
     last_number: u64,
+    commits: commits::Commits,
 }
 
 #[derive(Default)]
@@ -527,6 +533,22 @@ impl Drop for OwnedLocks {
         self.locks.release_all(&self.owner);
         self.locks.table.lock().owners.remove(&self.owner);
     }
+}
+
+pub(super) fn wanted(lock: &RowLock) -> Wanted {
+    Wanted {
+        key: LockKey::Row(Bytes::copy_from_slice(&lock.key)),
+        is_shared: lock.is_shared,
+    }
+}
+
+/// Returns the keys that commands write or delete.
+fn changed_keys(commands: &[Command]) -> impl Iterator<Item = &Bytes> {
+    let changes = commands.iter().flat_map(|command| match &command.kind {
+        Some(CommandKind::Write(write)) => write.changes.as_slice(),
+        _ => &[],
+    });
+    changes.map(|change| &change.key)
 }
 
 #[cfg(test)]

@@ -198,7 +198,7 @@ pub struct StatementSession {
     step: Option<OwnersStep>,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
-    /// See [`crate::requests::session::ClientSession::has_exact_types`].
+    /// True if the client sees the types in [`sql::ResultColumn::exact`].
     pub has_exact_types: bool,
     planner: Arc<Planner>,
     relay: Relay,

@@ -36,6 +36,7 @@ use self::large::Need;
 use self::prediction::{Conditions, Prediction};
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::{Evaluated, Evaluation};
+use super::locks::commits::UsedRow;
 use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
 use super::steps::{self, Committed};
@@ -119,6 +120,8 @@ pub(super) struct Planned {
     pub waits_for: Option<JobId>,
     /// The rows that the statements lock with FOR UPDATE or FOR SHARE.
     pub locked: Vec<RowLock>,
+    /// The rows that the statements lock or change, unless the unit is one statement without locks.
+    used_rows: Vec<UsedRow>,
     /// The storage ids of the tables to which nobody else may write before the commit.
     whole_tables: Vec<TableId>,
     /// See [`sql::Plan::turns`].
@@ -434,7 +437,8 @@ impl<'c, 'a> Committer<'c, 'a> {
             let audit = self.cx.service.checked(audit).map_err(at_this)?;
             planned.audits.extend(audit);
             let locks = statement.locks_rows();
-            session.locking = locks.then(|| self.cx.service.row_locks(&self.client(), view));
+            session.locking =
+                locks.then(|| self.cx.service.row_locks(&self.client(), view, view.index));
             let evaluation = Evaluation {
                 in_transaction: unit.transaction,
                 room,
@@ -470,9 +474,13 @@ impl<'c, 'a> Committer<'c, 'a> {
             room = room.saturating_sub(json_bytes(&result));
             remember(&mut session.copies, &result.copied);
             planned.results.push(result);
-            if let Some(locking) = session.locking.take() {
-                planned.locked.extend(locking.take());
+            let locked = session.locking.take().map(|locking| locking.take());
+            let locked = locked.unwrap_or_default();
+            if unit.transaction || locks || may_check_and_write(statement) {
+                let used = UsedRow::all(&plan, &locked, view.index);
+                UsedRow::append(&mut planned.used_rows, used);
             }
+            planned.locked.extend(locked);
             if let Statement::Use(namespace) = statement {
                 session.namespace = Some(namespace.clone());
             }
@@ -633,6 +641,12 @@ pub(super) fn after_rollback(
     all.0.extend(expectations);
     all.1.extend(commands);
     all
+}
+
+/// Returns true if one part of the statement can lock a row, to protect the writes of another.
+fn may_check_and_write(statement: &Statement) -> bool {
+    use Statement::{Do, Merge, With};
+    matches!(statement, Do(_) | Merge(_) | With(_))
 }
 
 /// Returns all messages of an envelope. Consecutive ranges are merged.

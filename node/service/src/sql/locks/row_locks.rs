@@ -1,8 +1,7 @@
 //! Waits for rows that other transactions have locked, in writes and for FOR UPDATE and FOR SHARE.
 //!
-//! The plan of the statement expects that its rows are unchanged, so a transaction is correct even
-//! if the leader remembers no lock. The locks only let transactions run one after another, instead
-//! of failing when they commit.
+//! The locks only let transactions run one after another, instead of failing when they commit. The
+//! plan's expectations and [`super::commits`] make a transaction correct even without them.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,10 +10,11 @@ use bytes::Bytes;
 use sql::catalog::PROVISIONAL_INDEX;
 use sql::{IfLocked, OtherLocks, RowLock, RowLocks};
 use storage::{Read, Snapshot};
-use types::ids::Version;
+use types::ids::{LogIndex, Version};
 use types::{ErrorCode, Result, SqlState};
 
-use super::{Client, LockKey, Locks, OwnedLocks, Wanted, lock_deadline};
+use super::commits::UsedRow;
+use super::{Client, LockKey, Locks, OwnedLocks, Wanted, lock_deadline, wanted};
 use crate::requests::call::Call;
 use crate::sql::SqlService;
 use crate::state::consensus::View;
@@ -25,6 +25,8 @@ struct Others {
     client: Client,
     /// The latest state. The transaction itself may see an earlier one.
     current: Arc<dyn Snapshot>,
+    /// The log index of the state that the transaction sees.
+    seen: LogIndex,
 }
 
 impl OtherLocks for Others {
@@ -35,7 +37,9 @@ impl OtherLocks for Others {
         };
         // If the storage fails here, the next read reports it.
         let is_current = is_current(&*self.current, key, version).unwrap_or(true);
-        is_current && self.locks.is_free(&self.client, &wanted)
+        is_current
+            && self.locks.is_free(&self.client, &wanted)
+            && (self.locks).has_seen_all(UsedRow::locked(key, is_shared, self.seen))
     }
 }
 
@@ -56,21 +60,20 @@ fn is_current(read: &dyn Read, key: &[u8], version: Version) -> storage::Result<
     Ok(now.is_some_and(|(now, _)| now == version))
 }
 
-pub(in crate::sql) fn wanted(lock: &RowLock) -> Wanted {
-    Wanted {
-        key: LockKey::Row(Bytes::copy_from_slice(&lock.key)),
-        is_shared: lock.is_shared,
-    }
-}
-
 impl SqlService {
     /// Returns an empty list, to which a statement adds the rows that it locks. `current` is the
-    /// latest state.
-    pub(in crate::sql) fn row_locks(&self, client: &Client, current: &View) -> Arc<RowLocks> {
+    /// latest state, and the statement sees that of the log index `seen`.
+    pub(in crate::sql) fn row_locks(
+        &self,
+        client: &Client,
+        current: &View,
+        seen: LogIndex,
+    ) -> Arc<RowLocks> {
         let others = Others {
             locks: self.locks.clone(),
             client: client.clone(),
             current: Arc::clone(&current.state),
+            seen,
         };
         Arc::new(RowLocks::new(Arc::new(others)))
     }

@@ -14,9 +14,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use types::command::Envelope;
 use types::ids::Term;
-use types::limits::DEADLINE_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::{Locks, OwnedLocks};
@@ -35,9 +33,6 @@ const UNSETTLED: &str =
 
 /// Interval at which the end of a session checks whether its last request has ended.
 const RUNNING_CHECK_INTERVAL: Duration = Duration::from_millis(1);
-
-/// Time between two attempts to learn the outcome of a session's writes.
-const BARRIER_PAUSE: Duration = Duration::from_millis(100);
 
 /// All sessions of this node. Clones are cheap.
 #[derive(Clone)]
@@ -230,27 +225,9 @@ impl LockSessions {
         let Some(term) = uncertain else {
             return;
         };
-        self.wait_for_earlier_writes(term).await;
+        self.consensus.wait_for_earlier_writes(term).await;
         if let Some(session) = self.known.lock().get_mut(id) {
             session.is_uncertain = false;
-        }
-    }
-
-    /// Waits until each earlier proposal has been applied or has failed for good. Entries are
-    /// applied in order, so it is enough to propose an empty one and to wait for that.
-    async fn wait_for_earlier_writes(&self, term: Term) {
-        loop {
-            let empty = Envelope {
-                term,
-                ..Envelope::default()
-            };
-            let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
-            match self.consensus.propose_until_known(empty, deadline).await {
-                Err(CallFailure::Error(error)) if error.retryable() => {}
-                // All other errors mean that this node does not lead any more.
-                _ => return,
-            }
-            tokio::time::sleep(BARRIER_PAUSE).await;
         }
     }
 }
@@ -278,11 +255,7 @@ pub struct InSession {
 impl InSession {
     /// Ends the request with this result.
     pub fn finish<T>(mut self, result: &Result<T, CallFailure>) {
-        self.is_certain = match result {
-            Ok(_) | Err(CallFailure::NotLeader) => true,
-            Err(CallFailure::Error(error)) => !error.maybe_applied,
-            Err(CallFailure::Lost(_)) => false,
-        };
+        self.is_certain = !result.as_ref().is_err_and(CallFailure::may_have_applied);
     }
 }
 

@@ -22,6 +22,8 @@ const DBA_WAIT_MAX: Duration = Duration::from_millis(DBA_WAIT_MAX_MS);
 /// A transaction, a session or a statement that can hold locks.
 pub(super) struct Owner {
     role: Role,
+    /// The user and the process id, once it has asked for an advisory lock.
+    pub(super) client: Option<(String, i32)>,
     /// True if a `dba` has ended it.
     is_ended: bool,
     /// Tells a transaction or a session to end.
@@ -38,6 +40,7 @@ impl Owner {
     pub(super) fn new(role: Role, ending: Arc<Notify>) -> Owner {
         Owner {
             role,
+            client: None,
             is_ended: false,
             ending,
             request: Canceller::default(),

@@ -13,12 +13,12 @@ use sql::RowLock;
 use storage::keys::{Kind, rows};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
-use types::command::{Command, CommandKind, Expectation, ExpectationKind};
+use types::command::{Command, Expectation, ExpectationKind};
 use types::ids::TableId;
 use types::limits::{ROWS_AT_ONCE_MAX, TRANSACTION_MAX_MS};
 use types::schema::Role;
 
-use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted};
+use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted, changed_keys};
 use crate::limits::{DBA_WAIT_MAX_MS, WRITER_WAIT_MAX_MS};
 use crate::requests::call::Call;
 
@@ -57,10 +57,6 @@ pub struct InFlight {
 impl Written {
     /// Returns what a plan writes. `locked` are its rows with FOR UPDATE or FOR SHARE.
     pub fn of(expectations: &[Expectation], commands: &[Command], locked: &[RowLock]) -> Written {
-        let changes = commands.iter().flat_map(|command| match &command.kind {
-            Some(CommandKind::Write(write)) => write.changes.as_slice(),
-            _ => &[],
-        });
         // An update that leaves a row as it is has only an expectation.
         let locked: HashSet<&[u8]> = locked.iter().map(|row| row.key.as_slice()).collect();
         let updated = expectations.iter().filter(|expected| {
@@ -69,8 +65,7 @@ impl Written {
         let is_row = |key: &&Bytes| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex));
         // New objects take their ids from one counter, so their creators conflict too.
         let is_counter = |key: &Bytes| Kind::of(key) == Some(Kind::Counter);
-        let changed = changes.map(|change| &change.key);
-        let mut keys: Vec<Bytes> = changed
+        let mut keys: Vec<Bytes> = changed_keys(commands)
             .filter(|key| is_row(key) || is_counter(key))
             .cloned()
             .collect();

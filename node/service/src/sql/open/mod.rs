@@ -46,6 +46,7 @@ use crate::capacity::reserve::Roles;
 use crate::capacity::share::{Share, Shares};
 use crate::requests::call::{Call, Caller};
 use crate::sql::activity::pid_of;
+use crate::sql::locks::commits::UsedRow;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks, ended_by_dba};
 use crate::sql::write::changes::TakesRounds;
 use crate::sql::write::spills::Spills;
@@ -89,6 +90,8 @@ pub struct OpenTransaction {
     /// The locks on the rows that the transaction has selected with FOR UPDATE or changed, and its
     /// advisory locks.
     pub locks: OwnedLocks,
+    /// The rows that its statements have locked or changed.
+    used_rows: Vec<UsedRow>,
     /// The snapshot and the changes of the transaction.
     state: Arc<Batch>,
     changes: sql::Transaction,
@@ -115,6 +118,7 @@ struct NamedSavepoint {
     changes: Mark,
     copies: usize,
     locks: LockMark,
+    used_rows: usize,
 }
 
 impl OpenTransaction {
@@ -265,6 +269,7 @@ impl OpenTransaction {
             changes: self.changes.mark(),
             copies: self.copies.mark(),
             locks: self.locks.mark(),
+            used_rows: self.used_rows.len(),
         });
         Ok(())
     }
@@ -282,14 +287,19 @@ impl OpenTransaction {
     pub fn roll_back_to(&mut self, name: &str) -> sql::Result<()> {
         let savepoint = self.take_savepoint(name)?;
         if let Some(state) = savepoint.state {
-            exclusive(&mut self.state)?.rollback(state);
-            self.changes.rollback(savepoint.changes);
+            let (batch, numbers) = (
+                exclusive(&mut self.state)?,
+                self.changes.rollback(savepoint.changes),
+            );
+            batch.rollback(state);
+            sql::overlay(batch, &numbers, &mut self.next_ordinal)?;
         } else {
             block_in_place(|| self.changes.unspill_after(&savepoint.changes))?;
             self.changes.rollback(savepoint.changes);
             self.state = Arc::new(self.changes.changed_state(&mut self.next_ordinal)?);
         }
         self.locks.release_after(savepoint.locks);
+        self.used_rows.truncate(savepoint.used_rows);
         self.copies.roll_back_to(savepoint.copies);
         self.bytes = self.changes.encoded_len();
         self.namespace.clone_from(&savepoint.namespace);
@@ -482,6 +492,7 @@ impl OpenTransactions {
             load: None,
             loads: Vec::new(),
             locks: self.locks.of_owner(&id, self.roles.of(user)),
+            used_rows: Vec::new(),
             state: Arc::new(Batch::new(Arc::clone(&base))),
             has_snapshot: false,
             changes: sql::Transaction::recording(base, isolation),

@@ -1,9 +1,9 @@
 //! Runs a statement of an open transaction on a state in which it can be committed.
 //!
-//! The statement waits for the other writers of its rows. If they have changed these rows, the
-//! transaction moves to the latest state, and the statement runs again. With snapshot isolation,
-//! that is possible only if the earlier statements would have had the same results there. With READ
-//! COMMITTED, the transaction also moves before each statement.
+//! The statement waits for the other writers of its rows. If they have changed or locked these
+//! rows, the transaction moves to the latest state, and the statement runs again. With snapshot
+//! isolation, that is possible only if the earlier statements would have had the same results
+//! there. With READ COMMITTED, the transaction also moves before each statement.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,6 +23,7 @@ use crate::requests::call::CallFailure;
 use crate::sql::advisory;
 use crate::sql::context::StatementResult;
 use crate::sql::evaluate::{Evaluated, Evaluation};
+use crate::sql::locks::commits::UsedRow;
 use crate::sql::locks::{Written, table_with_prefix, writer_deadline};
 use crate::sql::planning::StatementSession;
 use crate::state::consensus::View;
@@ -69,7 +70,7 @@ impl InTransaction<'_, '_> {
                 if is_first {
                     open.renew(current.clone());
                 }
-                session.locking = Some(service.row_locks(&client, &current));
+                session.locking = Some(service.row_locks(&client, &current, open.index));
             }
             let evaluation = Evaluation {
                 in_transaction: true,
@@ -97,7 +98,10 @@ impl InTransaction<'_, '_> {
                 continue;
             }
             let plan = &evaluated.plan;
-            let Some(latest) = self.lock_and_check(open, plan, &rows, deadline).await? else {
+            let used = UsedRow::all(plan, &rows, open.index);
+            let checked = self.lock_and_check(open, plan, (&rows, &used), deadline);
+            let Some(latest) = checked.await? else {
+                UsedRow::append(&mut open.used_rows, used);
                 return Ok(evaluated);
             };
             moves += 1;
@@ -106,6 +110,7 @@ impl InTransaction<'_, '_> {
                 moves <= STATEMENT_MOVES_MAX || (!rows.is_empty() && Instant::now() < deadline);
             if !may_move || !self.move_forward(open, latest).await? {
                 return if rows.is_empty() {
+                    UsedRow::append(&mut open.used_rows, used);
                     Ok(evaluated)
                 } else {
                     Err(conflict())
@@ -158,7 +163,7 @@ impl InTransaction<'_, '_> {
         &self,
         open: &mut OpenTransaction,
         plan: &Plan,
-        locked: &[RowLock],
+        (locked, used): (&[RowLock], &[UsedRow]),
         deadline: Instant,
     ) -> Result<Option<View>> {
         let service = self.cx.service;
@@ -185,9 +190,11 @@ impl InTransaction<'_, '_> {
         }
         let client = self.cx.client(Some(&open.locks));
         open.locks.take_for(&client, &written, deadline).await;
+        let has_missed = service.locks.has_missed(used, self.cx.call.deadline.at());
+        let has_missed = has_missed.await?;
         let latest = service.consensus.local_view();
-        if latest.index == open.index {
-            return Ok(None);
+        if has_missed || latest.index == open.index {
+            return Ok(has_missed.then_some(latest));
         }
         let conditions = service.checked(open.changes.conditions_of(plan))?;
         Ok((!self.all_hold(&latest, conditions).await?).then_some(latest))

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft::apply::idempotency::{self, StoredAnswer};
 use sql::statement::{Class, Control, Direct};
-use sql::{Round, Statement};
+use sql::{Round, Spill, Statement};
 use storage::keys::Kind;
 use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::copies::Copied;
@@ -22,11 +22,12 @@ use super::{Held, OpenTransaction, not_open};
 use crate::requests::call::CallFailure;
 use crate::sql::context::StatementResult;
 use crate::sql::evaluate::Evaluated;
-use crate::sql::locks::ended_by_dba;
+use crate::sql::locks::commits::UsedRow;
+use crate::sql::locks::{Client, Locks, ended_by_dba};
 use crate::sql::planning::StatementSession;
 use crate::sql::write::{after_rollback, appended};
 use crate::sql::{direct, invalid, rounds, steps};
-use crate::state::consensus::{View, too_late};
+use crate::state::consensus::{Consensus, View, too_late};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
 const ABORTED: &str =
@@ -45,6 +46,24 @@ fn conflict(key: &[u8]) -> CallFailure {
 /// lost the response to COMMIT can therefore ask again.
 fn commit_key(id: &str) -> String {
     format!("transaction {id}")
+}
+
+/// Proposes a transaction that has used these rows, and waits for its outcome.
+async fn propose(
+    consensus: &Consensus,
+    (locks, used_rows): (&Locks, &[UsedRow]),
+    (spill, envelope): (Option<Spill>, Envelope),
+) -> Result<Outcome, CallFailure> {
+    let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
+    let (client, term) = (Client::default(), envelope.term);
+    let begun = locks.begin_commit(used_rows, (&client, &[]), (consensus, term), deadline);
+    let Ok(pending) = begun.await? else {
+        return Ok(Outcome::Rejected(Rejection::Stale { key: Bytes::new() }));
+    };
+    let proposed = consensus.propose_until_known_after(spill, envelope, deadline);
+    let proposed = proposed.await;
+    pending.end(&proposed);
+    Ok(proposed?.1)
 }
 
 impl InTransaction<'_, '_> {
@@ -376,7 +395,11 @@ impl InTransaction<'_, '_> {
         let (index, term, grants) = (open.index, open.term, Arc::clone(&open.grants));
         let loads = open.remove_loads();
         let loads = loads.inspect_err(|_| service.open.remove(&id))?;
+        let mut used_rows = std::mem::take(&mut open.used_rows);
         let (changes, locks) = open.into_changes();
+        if changes.command_count() == 0 {
+            used_rows.clear();
+        }
         let reads = service.checked(changes.read_expectations());
         // End the transaction even if it has read too much to be committed.
         let reads = reads.inspect_err(|_| service.open.remove(&id))?;
@@ -411,17 +434,12 @@ impl InTransaction<'_, '_> {
         // This task outlives the request. Until the outcome is known, it holds the transaction, and
         // a second COMMIT waits for it. Other transactions wait for its locks.
         let (consensus, open) = (service.consensus.clone(), service.open.clone());
+        let all_locks = service.locks.clone();
         self.cx.running.begin_commit();
         let committing = tokio::spawn(async move {
-            let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
-            let outcome = consensus
-                .propose_until_known_after(spill, envelope, deadline)
-                .await;
-            let is_known = match &outcome {
-                Ok(_) | Err(CallFailure::NotLeader) => true,
-                Err(CallFailure::Error(error)) => !error.maybe_applied,
-                Err(CallFailure::Lost(_)) => false,
-            };
+            let checks = (&all_locks, &used_rows[..]);
+            let outcome = propose(&consensus, checks, (spill, envelope)).await;
+            let is_known = !outcome.as_ref().is_err_and(CallFailure::may_have_applied);
             if is_known {
                 open.remove(&id);
                 drop((held, locks));
@@ -441,7 +459,7 @@ impl InTransaction<'_, '_> {
         let outcome = match tokio::time::timeout_at(self.cx.call.deadline.at().into(), committing)
             .await
         {
-            Ok(Ok(outcome)) => outcome?.1,
+            Ok(Ok(outcome)) => outcome?,
             Ok(Err(panic)) => {
                 let message = format!("the commit failed: {panic}");
                 let error = Error::new(ErrorCode::InternalError, message);

@@ -52,9 +52,13 @@ impl Committer<'_, '_> {
             return Err(unchanged(planned, &view));
         }
         self.stop_for_conflicts(unit, &planned, turn.is_some())?;
+        let pending = self.stop_for_lockers(unit, &planned, term).await?;
 
         let defined = sql::defined_tables(planned.spill.as_ref(), &planned.commands);
         let proposed = self.propose(&mut planned, (term, unit.last()), turn).await;
+        if let Some(pending) = pending {
+            pending.end(&proposed);
+        }
         // A cancel that reaches nothing proposes only its idempotency key. No quota refuses it.
         let is_over_quota = proposed.as_ref().is_err_and(CallFailure::is_over_quota);
         if !has_commands && unit.is_cancel() && is_over_quota {
@@ -149,7 +153,9 @@ impl Committer<'_, '_> {
             return Err(Stop::Conflict { key });
         }
         let contention = &self.cx.service.contention;
-        if !has_turn && let Some(key) = contention.first_contended(planned.changed_keys()) {
+        let locked = planned.locked.iter().map(|row| &row.key[..]);
+        let keys = planned.changed_keys().map(|key| &key[..]).chain(locked);
+        if !has_turn && let Some(key) = contention.first_contended(keys) {
             return Err(Stop::Contended { key });
         }
         Ok(())

@@ -62,15 +62,15 @@ struct Place<'a> {
 impl Contention {
     /// Returns the first of `keys` for which writers take turns. A write of this key without a turn
     /// would conflict with theirs.
-    pub fn first_contended<'k>(&self, mut keys: impl Iterator<Item = &'k Bytes>) -> Option<Bytes> {
+    pub fn first_contended(&self, mut keys: impl Iterator<Item: AsRef<[u8]>>) -> Option<Bytes> {
         let queues = self.queues();
         if queues.is_empty() {
             return None;
         }
         let now = Instant::now();
         let is_moving = |queue: &Queue| now < queue.turn_ends;
-        let found = keys.find(|key| queues.get(*key).is_some_and(is_moving));
-        found.cloned()
+        let found = keys.find(|key| queues.get(key.as_ref()).is_some_and(is_moving));
+        found.map(|key| Bytes::copy_from_slice(key.as_ref()))
     }
 
     /// Waits for the turn of a writer of `key`. Returns `None` if another writer keeps its turn for

@@ -9,9 +9,9 @@ use types::ids::Term;
 use types::schema::Role;
 
 use super::contention::Turn;
-use super::{Committer, Planned, Step, Stop, Unplanned};
-use crate::sql::locks::row_locks::wanted;
-use crate::sql::locks::{Client, InFlight, OwnedLocks, Written, writer_deadline};
+use super::{Committer, Planned, Step, Stop, Unit, Unplanned};
+use crate::sql::locks::commits::{Missed, PendingCommit, RowHash};
+use crate::sql::locks::{Client, InFlight, OwnedLocks, Written, wanted, writer_deadline};
 
 impl Committer<'_, '_> {
     /// Returns the client as an owner of locks.
@@ -48,6 +48,36 @@ impl Committer<'_, '_> {
         }
     }
 
+    /// Stops if another transaction has locked one of the unit's rows since the unit was planned.
+    pub(super) async fn stop_for_lockers(
+        &self,
+        unit: &Unit<'_>,
+        planned: &Planned,
+        term: Term,
+    ) -> Step<Option<PendingCommit>> {
+        if planned.used_rows.is_empty() || !planned.has_commands() {
+            return Ok(None);
+        }
+        let (service, client) = (self.cx.service, self.client());
+        let begun = service.locks.begin_commit(
+            &planned.used_rows,
+            (&client, &planned.locked),
+            (&service.consensus, term),
+            self.cx.call.deadline.at(),
+        );
+        match Box::pin(begun).await.map_err(|error| unit.failed(error))? {
+            Ok(pending) => Ok(Some(pending)),
+            Err(Missed::Lock) => Err(Stop::Outdated),
+            Err(Missed::Commit(row)) => {
+                let expected = planned.expectations.iter().map(|of| &of.key[..]);
+                let mut keys = (planned.locked.iter().map(|of| &of.key[..])).chain(expected);
+                let key = keys.find(|key| RowHash::of(key) == row);
+                let key = key.unwrap_or_default().to_vec().into();
+                Err(Stop::Conflict { key })
+            }
+        }
+    }
+
     /// Makes the unit an owner of locks, unless it is one. Returns its client, its locks, and the
     /// time after which it waits for no other writer.
     pub(super) fn locks_of_unit(&mut self) -> (Client, &OwnedLocks, Instant) {
@@ -72,8 +102,8 @@ impl Committer<'_, '_> {
     }
 
     /// Waits if open transactions have locked rows that the planned statements lock too. Returns
-    /// false if it did not have to wait. The planned statements do not lock these rows, because
-    /// they commit at once.
+    /// false if it did not have to wait. The planned statements commit at once, so
+    /// [`Committer::stop_for_lockers`] is enough to protect these rows.
     ///
     /// # Errors
     /// WRITE_CONFLICT if a row is locked and the statement has NOWAIT. DEADLINE_EXCEEDED.

@@ -6,7 +6,7 @@ mod log_limit;
 mod staging;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft::{ProposeError, Proposed, Raft, ReadIndexError};
@@ -14,6 +14,7 @@ use sql::{Catalog, Spill};
 use storage::Snapshot;
 use types::command::Envelope;
 use types::ids::{LogIndex, Term, TopicId};
+use types::limits::DEADLINE_MAX_MS;
 use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::{Error, ErrorCode};
@@ -22,6 +23,9 @@ use self::hourly_bytes::HourlyBytes;
 use self::log_limit::Admission;
 use crate::requests::call::{Call, CallFailure};
 use crate::state::fatal::{Fatal, FatalReporter};
+
+/// Time between two attempts to learn the outcome of earlier writes.
+const BARRIER_PAUSE: Duration = Duration::from_millis(100);
 
 /// A snapshot of the applied state, with its log index.
 #[derive(Clone)]
@@ -224,6 +228,24 @@ impl Consensus {
         let proposed = self.raft.propose_or_withdraw(envelope, deadline).await;
         self.settle(refundable, &proposed);
         self.outcome(staging.end(proposed))
+    }
+
+    /// Waits until each earlier proposal has been applied or has failed for good. Entries are
+    /// applied in order, so it is enough to propose an empty one and to wait for that.
+    pub async fn wait_for_earlier_writes(&self, term: Term) {
+        loop {
+            let empty = Envelope {
+                term,
+                ..Envelope::default()
+            };
+            let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
+            match self.propose_until_known(empty, deadline).await {
+                Err(CallFailure::Error(error)) if error.retryable() => {}
+                // All other errors mean that this node does not lead any more.
+                _ => return,
+            }
+            tokio::time::sleep(BARRIER_PAUSE).await;
+        }
     }
 
     /// Converts the error of a proposal to that of its call.

@@ -5,20 +5,22 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireFrontendMessage;
+use pgwire::messages::extendedquery::MESSAGE_TYPE_BYTE_PARSE;
+use pgwire::messages::simplequery::MESSAGE_TYPE_BYTE_QUERY;
 use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec};
 use service::capacity::share::Share;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio_util::codec::{Framed, FramedParts};
+use tokio_util::codec::{Decoder, Framed, FramedParts};
 use types::limits::{AUTH_BODY_MAX_BYTES, BODY_SMALL_BYTES};
 use types::{Error, ErrorCode, Result};
 
@@ -53,24 +55,66 @@ pub fn limited(socket: Framed<MaybeTls, Codec>, starting: Share<IpAddr>) -> Conn
     Framed::from_parts(parts)
 }
 
+/// A message of the client.
+pub struct Received {
+    pub message: PgWireFrontendMessage,
+    /// True if the SQL text was not UTF-8. pgwire has replaced its invalid bytes.
+    pub is_damaged: bool,
+}
+
 /// Waits for the next message. Frees the buffers meanwhile, because many clients are idle most of
 /// the time. Returns none if the client has closed the connection. After an error, no more messages
 /// can be read.
-pub async fn next_message(socket: &mut Connection) -> Option<PgWireResult<PgWireFrontendMessage>> {
+pub async fn next_message(socket: &mut Connection) -> Option<PgWireResult<Received>> {
     let next = poll_fn(|context| {
-        provide(socket.read_buffer_mut());
+        let mut buffer = std::mem::take(socket.read_buffer_mut());
+        provide(&mut buffer);
         provide(socket.write_buffer_mut());
-        let next = socket.poll_next_unpin(context);
+        let next = poll_message(socket, &mut buffer, context);
         if next.is_pending() {
-            free(socket.read_buffer_mut());
+            free(&mut buffer);
             free(socket.write_buffer_mut());
         }
+        *socket.read_buffer_mut() = buffer;
         next
     });
     let next = next.await;
     match socket.get_mut().refused.take() {
         Some(refused) => Some(Err(errors::fatal(&refused))),
-        None => next,
+        None => next.transpose(),
+    }
+}
+
+/// Reads until `buffer` has a message. `Framed` would not show the bytes before it decodes them.
+fn poll_message(
+    socket: &mut Connection,
+    buffer: &mut BytesMut,
+    context: &mut Context<'_>,
+) -> Poll<PgWireResult<Option<Received>>> {
+    loop {
+        let is_damaged = sql_text(buffer).is_some_and(|text| str::from_utf8(text).is_err());
+        if let Some(message) = socket.codec_mut().decode(buffer)? {
+            return Poll::Ready(Ok(Some(Received {
+                message,
+                is_damaged,
+            })));
+        }
+        buffer.reserve(1);
+        if ready!(pin!(socket.get_mut().read_buf(buffer)).poll(context))? == 0 {
+            return Poll::Ready(Ok(None));
+        }
+    }
+}
+
+/// Returns the SQL text of the first message, if that is a complete Query or Parse.
+fn sql_text(buffer: &[u8]) -> Option<&[u8]> {
+    let (&[kind, a, b, c, d], rest) = buffer.split_first_chunk()?;
+    let body = rest.get(..(u32::from_be_bytes([a, b, c, d]) as usize).checked_sub(4)?)?;
+    let mut texts = body.split(|byte| *byte == 0);
+    match kind {
+        MESSAGE_TYPE_BYTE_QUERY => texts.next(),
+        MESSAGE_TYPE_BYTE_PARSE => texts.nth(1),
+        _ => None,
     }
 }
 
@@ -252,8 +296,6 @@ impl AsyncWrite for Bounded {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use pgwire::api::{ClientInfo, DefaultClient, PgWireConnectionState};
     use service::capacity::share::Shares;
     use tokio::io::AsyncWriteExt;
@@ -283,7 +325,10 @@ mod tests {
             assert_eq!(socket.write_buffer().capacity(), 0);
             let query = b"Q\0\0\0\x0dSELECT 1\0";
             client.write_all(query).await.expect("is connected");
-            match next_message(&mut socket).await {
+            match next_message(&mut socket)
+                .await
+                .map(|next| next.map(|of| of.message))
+            {
                 Some(Ok(PgWireFrontendMessage::Query(query))) => {
                     assert_eq!(query.query, "SELECT 1");
                 }

@@ -46,6 +46,7 @@ use types::trace::TraceParent;
 
 use super::calls::create_public;
 use super::login::Login;
+use super::long_texts::{Literals, StatementText};
 use super::prepared::{Prepared, Preparer};
 use super::process_ids::ProcessIds;
 use super::results::{Outcome, ResultRows, described_fields};
@@ -271,7 +272,7 @@ impl SimpleQueryHandler for Handler {
                 .feed(PgWireBackendMessage::EmptyQueryResponse(empty))
                 .await?;
         }
-        let done = run_all(client, &session, &statements, traceparent).await;
+        let done = run_all(client, &session, statements, traceparent).await;
         session.note_end_of_message(done.is_err()).await;
         let is_copying = matches!(client.state(), PgWireConnectionState::CopyInProgress(_));
         if done.is_ok() && is_copying {
@@ -302,7 +303,7 @@ impl SimpleQueryHandler for Handler {
 async fn run_all<C>(
     client: &mut C,
     session: &Session,
-    statements: &[&str],
+    statements: Vec<StatementText<'_>>,
     traceparent: Option<TraceParent>,
 ) -> PgWireResult<()>
 where
@@ -311,16 +312,17 @@ where
     C::Error: Debug,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
-    let parts = session.parts(statements).await?;
-    for (at, text) in statements.iter().enumerate() {
-        let mut sent = session.parse(text).await?;
+    let parts = session.parts(&statements).await?;
+    for (at, StatementText { text, literals }) in statements.into_iter().enumerate() {
+        let mut sent = session.parse(&text).await?;
         sent.traceparent.clone_from(&traceparent);
         session.begin_in_message(&parts, at).await?;
         if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
             copy::start(client, session, copy.clone(), false).await?;
             continue;
         }
-        match session.run_sent(&sent, Vec::new()).await? {
+        let params = Literals::params(literals.values).collect();
+        match session.run_sent(&sent, params).await? {
             Outcome::Rows(result, tag) => {
                 notify(client, &result.notices).await?;
                 let held = result.held();
@@ -454,9 +456,7 @@ impl ExtendedQueryHandler for Handler {
                 Some(Entry::Empty) => None,
                 // A cursor is a portal, too. Drivers ask for the columns of a new one.
                 None => match session.cursor(name).await {
-                    Some(cursor) => {
-                        described_fields(&session.for_client(cursor).await, &Format::UnifiedText)
-                    }
+                    Some(cursor) => described_fields(&cursor, &Format::UnifiedText),
                     None => return Err(PgWireError::PortalNotFound(name.to_owned())),
                 },
             },

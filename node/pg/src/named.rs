@@ -32,6 +32,9 @@ pub struct Named {
     pub chosen: ChosenTypes,
     /// The parameters of enum types, whose names in `chosen` may be outdated.
     pub enums: Vec<EnumParam>,
+    /// The positions and types of the other parameters with a user's type, such as a domain. A cast
+    /// checks their values.
+    pub checked: Vec<(usize, TypeText)>,
     /// Types of the parameters. `None` for an array, which is passed as text.
     params: Vec<Option<Type>>,
     /// Time zone of the session when the statement was prepared.
@@ -58,7 +61,7 @@ impl NamedStatements {
     pub fn add(
         &mut self,
         (statement, chosen, time_zone): (&PrepareStatement, ChosenTypes, TimeZone),
-        (described, enums): (&Described, Vec<EnumParam>),
+        (described, enums, checked): (&Described, Vec<EnumParam>, Vec<(usize, TypeText)>),
         memory: &Memory,
     ) -> Result<()> {
         let name = statement.name.clone();
@@ -79,11 +82,13 @@ impl NamedStatements {
         let bytes = name.len()
             + statement.text.len()
             + size_of_val(params.as_slice())
-            + size_of_val(enums.as_slice());
+            + size_of_val(enums.as_slice())
+            + size_of_val(checked.as_slice());
         let named = Named {
             text: statement.text.clone(),
             chosen,
             enums,
+            checked,
             params,
             time_zone,
             _held: memory.hold(size_of::<Named>() + bytes)?,

@@ -23,6 +23,7 @@ use types::trace::TraceParent;
 use types::value::DataType;
 use types::{Error, ErrorCode, limits};
 
+use super::long_texts::{Literals, StatementText};
 use super::named::check_zone;
 use super::results::{Outcome, ResultRows, Shape, described_fields, format_of, shape};
 use super::session::{Session, session};
@@ -35,6 +36,7 @@ const PARAM_USE_BYTES: usize = 32;
 /// A prepared statement.
 pub struct Prepared {
     text: String,
+    literals: Literals,
     /// Types that the client has chosen for its parameters.
     chosen: Vec<Option<Type>>,
     /// The types that parameters carry whatever their values are, by position.
@@ -74,7 +76,8 @@ impl Prepared {
         // pgwire stores the types, too.
         let types = 2 * size_of_val(self.chosen.as_slice());
         let types = types + self.declared.len() * limits::PARAM_TYPE_MAX_BYTES;
-        self.text.len() + types + self.text.matches('$').count() * PARAM_USE_BYTES
+        let literals: usize = self.literals.values.iter().map(String::len).sum();
+        self.text.len() + literals + types + self.text.matches('$').count() * PARAM_USE_BYTES
     }
 
     /// Returns the description, if it is known.
@@ -93,8 +96,7 @@ impl Prepared {
             values: chosen.map(|of| values::data_type(of.as_ref()?)).collect(),
             declared: self.declared.clone(),
         };
-        let described = session.describe(&self.text, &chosen).await?;
-        Ok(session.for_client(described).await)
+        session.describe(&self.text, &chosen).await
     }
 
     /// Returns true if the statement now has other columns than the client was told.
@@ -154,7 +156,7 @@ impl Prepared {
         format: &Format,
     ) -> PgWireResult<(Vec<u32>, Option<Vec<FieldInfo>>)> {
         let description = self.description(session).await?;
-        let params = 0..description.params.len();
+        let params = 0..(description.params.len()).saturating_sub(self.literals.values.len());
         let params = params.map(|at| {
             let enum_type = description.enum_params.iter().find(|(of, _)| *of == at);
             let is_array = description.array_params.contains(&at);
@@ -314,7 +316,13 @@ impl Prepared {
         });
         let given = given.collect();
         let params = parameters::read_all(&session.client, given, time_zone).await;
-        let params = params.map_err(|error| errors::of(&error))?;
+        let mut params = params.map_err(|error| errors::of(&error))?;
+        // With another number of values, the statement fails as it would without the literals.
+        if params.len() == self.literals.first {
+            params.extend(Literals::params(self.literals.values.iter().cloned()));
+        } else if !self.literals.values.is_empty() {
+            params.clear();
+        }
         let mut outcome = session.run_sent(sent, params).await?;
         if let Outcome::Rows(result, _) = &mut outcome {
             self.check_columns(session, sent, result).await?;
@@ -374,29 +382,32 @@ impl QueryParser for Preparer {
         if statements.is_err() {
             session.note_unsplit(text).await;
         }
-        let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
+        let (mut statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         let chosen: Vec<_> = self.oids.iter().copied().map(values::known).collect();
         let declared = chosen
             .iter()
             .map(|of| parameters::declared_type(of.as_ref()?));
         let declared: Vec<_> = declared.collect();
         let carried = move |statement: &str| declared_params(statement, &declared, false);
-        match statements.as_slice() {
-            [] => Ok(None),
-            [statement] => Ok(Some(Arc::new(Prepared {
-                text: (*statement).to_owned(),
-                declared: (long_texts::read(&session.client, statement, carried).await)
-                    .map_err(|error| errors::of(&error))?,
-                chosen,
-                time_zone: session.time_zone().await,
-                description: OnceCell::new(),
-                inferred: OnceCell::new(),
-                uses: OnceCell::new(),
-                accepted: OnceLock::new(),
-                is_outdated: AtomicBool::new(false),
-                traceparent: Mutex::new(traceparent),
-            }))),
-            _ => {
+        match statements.pop() {
+            None => Ok(None),
+            Some(StatementText { text, literals }) if statements.is_empty() => {
+                Ok(Some(Arc::new(Prepared {
+                    declared: (long_texts::read(&session.client, &text, carried).await)
+                        .map_err(|error| errors::of(&error))?,
+                    text: text.into_owned(),
+                    literals,
+                    chosen,
+                    time_zone: session.time_zone().await,
+                    description: OnceCell::new(),
+                    inferred: OnceCell::new(),
+                    uses: OnceCell::new(),
+                    accepted: OnceLock::new(),
+                    is_outdated: AtomicBool::new(false),
+                    traceparent: Mutex::new(traceparent),
+                })))
+            }
+            Some(_) => {
                 let message = "cannot insert multiple commands into a prepared statement";
                 Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)))
             }

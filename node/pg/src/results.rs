@@ -270,11 +270,6 @@ impl ResultRows {
         }
     }
 
-    /// Returns the object ids of the columns' types, as in [`Described::pg_types`].
-    pub fn pg_types(&mut self) -> impl Iterator<Item = &mut Option<u32>> {
-        self.schema.iter_mut().map(|column| &mut column.pg_type)
-    }
-
     /// Leaves out all columns except the first `count`.
     pub fn keep_columns(&mut self, count: usize) {
         self.schema.truncate(count);
@@ -382,8 +377,8 @@ pub type Shape = Vec<(String, u32)>;
 pub fn shape(described: &Described) -> Shape {
     let names = described.columns.iter().flatten().map(|(name, _)| name);
     let types = column_types(described).into_iter().flatten();
-    // These values can be sent as either type, so a prepared statement outlasts a change of
-    // `json_as_json`.
+    // These values can be sent as either type, so a prepared statement outlasts a change between
+    // the two.
     let oid = |of: ColumnType| match (of.data_type, of.pg) {
         (DataType::Json, Type::JSON) => Type::JSONB.oid(),
         (_, Type::JSON_ARRAY) => Type::JSONB_ARRAY.oid(),

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use futures::future::OptionFuture;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::api::{ClientInfo, ConnectionManager, NoopHandler, PgWireConnectionState};
-use pgwire::error::{ErrorInfo, PgWireError};
+use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use pgwire::tokio::TlsAcceptor;
@@ -21,6 +21,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Sleep;
+use types::SqlState;
 use types::limits::FIRST_REQUEST_MAX_MS;
 
 use super::cancel_requests::CancelRequests;
@@ -156,9 +157,11 @@ impl Server {
                     continue;
                 }
             };
-            let message = match message {
-                Some(Ok(PgWireFrontendMessage::Terminate(_))) | None => return Ok(()),
-                Some(Ok(message)) => message,
+            let (message, is_damaged) = match message {
+                Some(Ok(next)) if !matches!(next.message, PgWireFrontendMessage::Terminate(_)) => {
+                    (next.message, next.is_damaged)
+                }
+                Some(Ok(_)) | None => return Ok(()),
                 Some(Err(PgWireError::IoError(error))) => return Err(error),
                 Some(Err(error)) => return process_error(socket, error, false).await,
             };
@@ -177,16 +180,7 @@ impl Server {
                 session.look_ahead(&message, socket.read_buffer());
                 session.cancel.listen().await;
             }
-            let done = process_message(
-                message,
-                socket,
-                Arc::clone(&self.handler),
-                Arc::clone(&self.handler),
-                Arc::clone(&self.handler),
-                Arc::new(Receiver),
-                Arc::new(NoopHandler),
-            );
-            let done = done.await;
+            let done = self.process(socket, message, is_damaged).await;
             let session = socket.session_extensions().get::<Session>();
             // A COPY FROM still runs while it waits for data.
             let awaits_data = matches!(socket.state(), PgWireConnectionState::CopyInProgress(_));
@@ -216,6 +210,31 @@ impl Server {
                 return Ok(());
             }
         }
+    }
+
+    /// Answers one message. `is_damaged` is true if its SQL text was not UTF-8.
+    async fn process(
+        &self,
+        socket: &mut Connection,
+        message: PgWireFrontendMessage,
+        is_damaged: bool,
+    ) -> PgWireResult<()> {
+        if is_damaged && matches!(socket.state(), PgWireConnectionState::ReadyForQuery) {
+            let message = "invalid byte sequence for encoding \"UTF8\"; convert the text to UTF-8";
+            return Err(errors::of(&SqlState::InvalidCharacter.invalid(message)));
+        }
+        let handler = || Arc::clone(&self.handler);
+        let (copies, cancels) = (Arc::new(Receiver), Arc::new(NoopHandler));
+        process_message(
+            message,
+            socket,
+            handler(),
+            handler(),
+            handler(),
+            copies,
+            cancels,
+        )
+        .await
     }
 }
 

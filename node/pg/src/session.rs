@@ -5,7 +5,6 @@ mod cancels;
 mod copies;
 mod events;
 mod fetch;
-mod json;
 mod lookahead;
 mod own;
 mod read_only;
@@ -47,7 +46,7 @@ use super::calls::{Client, answer, call, sql_call};
 use super::cancel::Cancel;
 use super::errors;
 use super::listen::Listeners;
-use super::long_texts;
+use super::long_texts::{self, StatementText};
 use super::memory::Memory;
 use super::results::{Outcome, ResultRows, outcome};
 use super::session_state::SessionState;
@@ -167,14 +166,7 @@ impl Session {
         sent: &'a Sent<'_>,
         params: Vec<Param>,
     ) -> BoxFuture<'a, PgWireResult<Outcome>> {
-        Box::pin(async move {
-            let mut outcome = self.run_part(sent, params, false).await?;
-            if let Outcome::Rows(rows, _) = &mut outcome {
-                let mut state = self.state.lock().await;
-                json::tell(&mut state, rows.pg_types());
-            }
-            Ok(outcome)
-        })
+        Box::pin(self.run_part(sent, params, false))
     }
 
     async fn run_part(
@@ -269,7 +261,6 @@ impl Session {
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
         self.cancel.check()?;
-        self.check_json(state).map_err(of)?;
         if state.is_read_only() {
             self.check_reads(state, sent).await.map_err(of)?;
         }
@@ -352,7 +343,6 @@ impl Session {
         text: &str,
         params: &ChosenTypes,
     ) -> Result<Described> {
-        self.check_json(state)?;
         let mut request = DescribeRequest {
             sql: text.to_owned(),
             params: params.values.clone(),
@@ -401,19 +391,20 @@ impl Session {
         }
     }
 
-    /// Returns the parts of the statements of a message that has several. An invalid statement
-    /// counts as a write.
+    /// Returns the parts of the statements of a message that has several.
     ///
     /// # Errors
-    /// INVALID_SQL if a statement follows COPY FROM, because the client's data follows the message.
-    pub async fn parts(&self, statements: &[&str]) -> PgWireResult<Vec<Part>> {
+    /// The first error of the parser, so that no statement runs. INVALID_SQL if a statement follows
+    /// COPY FROM, because the client's data follows the message.
+    pub async fn parts(&self, statements: &[StatementText<'_>]) -> PgWireResult<Vec<Part>> {
         if let Some(edge) = self.client.admission.node() {
             let (sql, user) = (edge.dispatcher.sql(), &self.client.caller.user);
             sql.admit_count(user, statements.len()).map_err(of)?;
         }
-        let mut parts = Vec::new();
-        for text in statements.iter().filter(|_| statements.len() > 1) {
-            let sent = self.parsed(text).await.ok();
+        let (mut parts, mut invalid) = (Vec::new(), None);
+        for StatementText { text, .. } in statements.iter().filter(|_| statements.len() > 1) {
+            let parsed = self.parsed(text).await;
+            let sent = parsed.map_err(|error| invalid.get_or_insert(error)).ok();
             self.note_part(text, sent.as_ref()).await;
             parts.push(sent.as_ref().map_or(Part::Write, Sent::part));
             if let Some(SessionStatement::Copy(copy)) = sent.as_ref().and_then(Sent::of_session)
@@ -426,7 +417,7 @@ impl Session {
             // Parsing never waits, so let other connections run.
             tokio::task::coop::consume_budget().await;
         }
-        Ok(parts)
+        invalid.map_or(Ok(parts), |error| Err(of(error)))
     }
 
     /// Prepares the session for the statement at position `at` of a message. PostgreSQL commits the

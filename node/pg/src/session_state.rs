@@ -73,8 +73,6 @@ pub struct SessionState {
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
     pub continues_statement: bool,
-    /// True once a JSON column has been described to the client as `jsonb`.
-    pub was_told_jsonb: bool,
     /// The trace of the latest statement.
     pub traceparent: Option<TraceParent>,
 }
@@ -191,7 +189,6 @@ impl SessionState {
             is_exporting: false,
             seen,
             continues_statement: false,
-            was_told_jsonb: false,
             traceparent: None,
         };
         state.reset_all()?;
@@ -207,6 +204,8 @@ impl SessionState {
     pub fn session(&self, backend_pid: i32) -> ClientSession {
         let transaction = self.transaction.as_ref();
         let mut settings = self.changed_settings();
+        // During an upgrade, the leader must choose the same types as this node.
+        settings.insert(sql::settings::JSON_AS_JSON.to_owned(), "all".to_owned());
         if self.is_exporting {
             settings.insert(sql::query::COPY_TO.to_owned(), "on".to_owned());
         }
@@ -665,7 +664,6 @@ impl SessionState {
                 if self.scope.take().is_some() {
                     self.begin_scope();
                 }
-                self.was_told_jsonb = false;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
                 self.copies.clear();

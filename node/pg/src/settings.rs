@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::settings::{
-    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, JSON_AS_JSON, REPLICA, REPLICATION_ROLE,
-    ROW_SECURITY, SETTINGS as FIXED, switch,
+    DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, REPLICA, REPLICATION_ROLE, ROW_SECURITY,
+    SETTINGS as FIXED, switch,
 };
-use sql::statement::{Isolation, JsonAsJson};
+use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::PG_SETTING_MAX_BYTES;
@@ -29,8 +29,25 @@ const SAME: &[(&str, &[&str])] = &[
         "datestyle",
         &["iso", "iso,mdy", "iso,us", "mdy", "mdy,iso", "us", "us,iso"],
     ),
+    ("default_text_search_config", &["english"]),
+    ("lc_monetary", LOCALES),
+    ("lc_numeric", LOCALES),
+    ("lc_time", LOCALES),
     ("transaction_isolation", LEVELS),
 ];
+
+/// Locales that write numbers and dates as `C` does.
+const LOCALES: &[&str] = &[
+    "posix",
+    "c.utf-8",
+    "c.utf8",
+    "en_us",
+    "en_us.utf-8",
+    "en_us.utf8",
+];
+
+/// The other settings of PostgreSQL that clients can change. Ignoring them changes no result.
+const HARMLESS: &str = include_str!("harmless_settings.txt");
 
 /// Settings for which PostgreSQL has more formats than Duet.
 const FORMATS: [&str; 4] = [
@@ -63,8 +80,6 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (DEFAULT_READ_ONLY, "on"),
     (INTERVAL_STYLE, ISO_8601),
     (INTERVAL_STYLE, VERBOSE),
-    (JSON_AS_JSON, JsonAsJson::On.name()),
-    (JSON_AS_JSON, JsonAsJson::All.name()),
     (REPLICATION_ROLE, REPLICA),
     (REPLICATION_ROLE, "local"),
 ];
@@ -121,9 +136,16 @@ impl Settings {
     /// Changes a setting.
     ///
     /// # Errors
-    /// INVALID_PARAMETER if the setting cannot have this value, INVALID_SQL for a format that is
-    /// not supported, and VALUE_TOO_LARGE if the connection would have too many settings.
+    /// INVALID_PARAMETER if the setting is unknown or cannot have this value, INVALID_SQL for a
+    /// format that is not supported, and VALUE_TOO_LARGE if the connection would have too many.
     pub fn set(&mut self, name: &str, value: Option<String>) -> Result<()> {
+        let known = FIXED.iter().chain(DEFAULTS).map(|(name, _)| *name);
+        if !known
+            .chain(HARMLESS.split_whitespace())
+            .any(|of| of == name)
+        {
+            return Err(sql::settings::unknown(name));
+        }
         let Some(value) = value.filter(|value| !value.eq_ignore_ascii_case("default")) else {
             self.0.remove(name);
             return Ok(());
@@ -173,16 +195,6 @@ impl Settings {
             Some(value) => Ok(value.to_string()),
             None => sql::settings::value(name, None).ok_or_else(|| sql::settings::unknown(name)),
         }
-    }
-
-    /// Returns true if the client sees JSON columns as `json`.
-    pub fn has_json_as_json(&self) -> bool {
-        self.0.contains_key(JSON_AS_JSON)
-    }
-
-    /// Returns true with `json_as_json = all`.
-    pub fn has_exact_types(&self) -> bool {
-        self.0.get(JSON_AS_JSON).map(AsRef::as_ref) == Some(JsonAsJson::All.name())
     }
 
     /// Returns the settings that the client has set and not reset.
@@ -274,10 +286,19 @@ mod tests {
         assert!(!set("transaction_read_only", "on"));
         assert!(set("default_transaction_read_only", "true"));
         assert!(!set("default_transaction_read_only", "perhaps"));
+        assert!(set("work_mem", "1GB") && !set("shared_buffers", "1GB"));
+        assert!(set("default_text_search_config", "english") && set("lc_time", "C.UTF-8"));
+        assert!(!set("default_text_search_config", "simple") && !set("lc_time", "de_DE"));
+        assert!(!set("timezone_abbreviations", "Australia"));
         assert!(set("application_name", "a"));
         assert!(!set("application_name", &"a".repeat(PG_SETTING_MAX_BYTES)));
         assert_eq!(settings.get("application_name").as_deref(), Ok("a"));
         assert!(settings.get("nonsense").is_err());
+        let misspelled = settings.set("default_transaction_readonly", None);
+        assert_eq!(
+            misspelled.map_err(|of| of.state),
+            Err(SqlState::UndefinedObject)
+        );
         assert!(settings.are_read_only() && !settings.are_deferrable());
         assert_eq!(settings.get(DEFAULT_READ_ONLY).as_deref(), Ok("on"));
         assert_eq!(settings.get("statement_timeout").as_deref(), Ok("0"));

@@ -35,9 +35,13 @@ pub fn settings(parameters: &HashMap<String, String>) -> BTreeMap<String, String
 /// Returns true for a parameter that is not a setting, or whose value changes nothing.
 fn is_ignored(name: &str, value: &str, user: Option<&str>) -> bool {
     match name {
-        // Drivers send the next two by default, and then use the formats that the server reports.
-        // Keep a `datestyle` with another order of day and month, so that the login fails.
-        "client_encoding" => true,
+        // With SQL_ASCII, PostgreSQL does not convert texts either. asyncpg quotes its value.
+        "client_encoding" => {
+            let name = value.replace(['\'', '-', '_'], "").to_ascii_lowercase();
+            ["", "sqlascii", "unicode", "utf8"].contains(&name.as_str())
+        }
+        // Drivers send this by default, and then use the format that the server reports. Keep a
+        // value with another order of day and month, so that the login fails.
         "datestyle" => !["dmy", "euro", "german", "ymd"]
             .iter()
             .any(|order| value.to_ascii_lowercase().contains(order)),
@@ -77,6 +81,9 @@ mod tests {
             ),
             ("options", r"-c a.b=1\ c=2", "a.b=1 c=2"),
             ("options", "-c role=ann -c datestyle=SQL", ""),
+            ("client_encoding", "'utf-8'", ""),
+            ("client_encoding", "SQL_ASCII", ""),
+            ("client_encoding", "LATIN1", "client_encoding=LATIN1"),
             ("DateStyle", "ISO, DMY", "datestyle=ISO, DMY"),
         ] {
             let parameters = [(name, value), ("user", "ann")];

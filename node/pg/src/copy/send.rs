@@ -215,10 +215,7 @@ impl Source {
             },
         };
         match outcome {
-            Outcome::Rows(mut result, _) => {
-                session.choose_copied_types(&mut result).await;
-                result.encoded("COPY", format, None)
-            }
+            Outcome::Rows(result, _) => result.encoded("COPY", format, None),
             Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => {
                 let message = "the query of COPY returns no rows";
                 Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)))

@@ -1,7 +1,7 @@
 //! Runs and describes the statements about the session itself, such as SET and PREPARE.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
 
 use pgwire::error::PgWireResult;
 use service::sql::Described;
@@ -93,13 +93,17 @@ impl Session {
         let mut chosen = chosen_types(&self.client, statement).await?;
         // Only a cast gives a parameter the order of an enum type. One to a domain could cut texts.
         let (mut oids, none, mut enums) = (HashMap::new(), ChosenTypes::default(), Vec::new());
+        let mut others = BTreeSet::new();
         for (position, of) in &statement.user_types {
             let is_array = of.ends_with(']');
             if !oids.contains_key(of) {
                 let element = of.trim_end_matches("[]");
                 let query = format!("SELECT $1::{element}\nIS NULL");
                 let oid = match self.describe_in(state, &query, &none).await {
-                    Ok(cast) => cast.enum_params.first().map(|(_, oid)| *oid),
+                    Ok(cast) => {
+                        others.extend((cast.enum_params.is_empty() && !is_array).then_some(of));
+                        cast.enum_params.first().map(|(_, oid)| *oid)
+                    }
                     Err(error) if error.retryable() => return Err(error),
                     Err(_) => None,
                 };
@@ -121,7 +125,16 @@ impl Session {
         }
         let described = self.describe_in(state, &statement.text, &chosen).await?;
         let prepared = (statement, chosen, state.chosen.time_zone.clone());
-        state.named.add(prepared, (&described, enums), &self.memory)
+        let checked = statement
+            .user_types
+            .iter()
+            .filter(|(_, of)| others.contains(of));
+        let checked = checked
+            .map(|(position, of)| (*position, of.clone()))
+            .collect();
+        state
+            .named
+            .add(prepared, (&described, enums, checked), &self.memory)
     }
 
     /// Looks up the names of the enum types of a prepared statement, because they change with
@@ -171,11 +184,18 @@ impl Session {
         let params = named
             .params(&self.client, texts, &state.chosen.time_zone)
             .await?;
-        match before.is_empty() {
-            true => Ok((named.text.clone(), params)),
+        let text = match before.is_empty() {
+            true => named.text.clone(),
             // The prepared statement can end with a comment.
-            false => Ok((format!("{before} {}\n{after}", named.text), params)),
+            false => format!("{before} {}\n{after}", named.text),
+        };
+        for (position, of) in named.checked.clone() {
+            let cast = format!("SELECT $1::{of}\n::text");
+            let (cast, value) = (self.parsed(&cast).await?, params.get(position).cloned());
+            self.request_timed(state, &cast, Vec::from_iter(value), false)
+                .await?;
         }
+        Ok((text, params))
     }
 
     /// Describes a statement about the session.

@@ -1,4 +1,4 @@
-"""With `json_as_json = all`, asyncpg's usual codec for `json` gets PostgreSQL's values.
+"""asyncpg's usual codec for `json` gets PostgreSQL's values.
 
 No codec is set for `jsonb`, so its values are strings.
 """
@@ -75,9 +75,8 @@ STATEMENTS = [
 ]  # fmt: skip
 
 
-async def connect(host, port, setting):
-    settings = {"json_as_json": setting}
-    connection = await asyncpg.connect(host=host, port=int(port), server_settings=settings)
+async def connect(host, port):
+    connection = await asyncpg.connect(host=host, port=int(port))
     await connection.set_type_codec(
         "json", encoder=json.dumps, decoder=json.loads, schema="pg_catalog"
     )
@@ -88,22 +87,14 @@ async def main():
     # A follower gets the types of writes and of transactions from the leader.
     hosts, ports = os.environ["PGHOST"].split(","), os.environ["PGPORT"].split(",")
     for host, port in zip(hosts, ports, strict=True):
-        connection = await connect(host, port, "all")
+        connection = await connect(host, port)
         await connection.execute(SCHEMA)
         for statement, parameters, expected in STATEMENTS:
             row = tuple(await connection.fetchrow(statement, *parameters))
             assert row == expected, (statement, row)
         async with connection.transaction():
             assert await connection.fetchval("SELECT (1, to_json(id)) FROM docs") == (1, 1)
-
-        earlier = await connect(host, port, "on")
-        row = await earlier.fetchrow("SELECT doc, to_json(id), $1::json, (1, 2) FROM docs", "[]")
-        assert tuple(row) == (DOC, "1", "[]", "(1,2)"), row
-        await earlier.execute("CREATE TABLE older AS SELECT to_json(1) AS doc")
-        row = await earlier.fetchrow("SELECT * FROM older, json_to_record('{\"a\": 1}') t (a json)")
-        assert tuple(row) == (1, "1"), row
-        await earlier.close()
-        await connection.execute("DROP TABLE docs, made, older CASCADE")
+        await connection.execute("DROP TABLE docs, made CASCADE")
         await connection.close()
     print("done")
 

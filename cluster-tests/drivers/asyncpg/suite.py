@@ -123,7 +123,6 @@ def chosen(directory, skipped):
 
 
 def main():
-    asyncio.run(execute("ALTER SYSTEM SET json_as_json = 'all'"))
     asyncio.run(execute("ALTER SYSTEM SET default_transaction_isolation = 'read committed'"))
     skipped = {name for name, error in expected_failures() if error == "skip"}
     expected = [entry for entry in expected_failures() if entry[0] not in skipped]

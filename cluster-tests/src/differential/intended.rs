@@ -31,6 +31,11 @@ pub const INTENDED: &[Intended] = &[
         fault: Fault::Accepted,
         says: &["function m", ") does not exist"],
     },
+    Intended {
+        reason: "a write converts a TEXT to the type of its column",
+        fault: Fault::Accepted,
+        says: &["but expression is of type text"],
+    },
 ];
 
 /// Returns true if the difference is intended.

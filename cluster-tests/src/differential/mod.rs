@@ -4,7 +4,7 @@
 //! Duet may return an error where PostgreSQL returns rows. It is a fault if Duet returns other
 //! rows, or rows where PostgreSQL returns an error. Writes run in a transaction that is rolled
 //! back, so every statement sees the same rows, and the test can reduce a failing statement by
-//! running parts of it.
+//! running parts of it. Statements reach Duet over HTTP and PostgreSQL's protocol in turn.
 
 pub mod answer;
 pub mod compare;
@@ -114,6 +114,8 @@ impl fmt::Display for Report {
 /// Connections to both servers, which have the same tables.
 struct Pair {
     duet: Duet,
+    /// Duet's port for PostgreSQL clients, and true if the current statement uses it.
+    wire: (Connection, bool),
     postgres: Connection,
     /// Serializes writes, so that they do not wait for each other's locks.
     writing: Arc<Mutex<()>>,
@@ -155,8 +157,9 @@ pub async fn run(seed: u64, numbers: Range<u64>, length: Duration, has_indexes: 
     let started = Instant::now();
     let mut lanes = JoinSet::new();
     for _ in 0..LANES {
-        let pair = Pair {
+        let mut pair = Pair {
             duet: duet.clone(),
+            wire: (Connection::to_duet(&cluster, "d").await, false),
             postgres: server.connect().await,
             writing: Arc::clone(&writing),
         };
@@ -165,6 +168,7 @@ pub async fn run(seed: u64, numbers: Range<u64>, length: Duration, has_indexes: 
         lanes.spawn(async move {
             while started.elapsed() < length {
                 let number = next.fetch_add(1, Ordering::Relaxed);
+                pair.wire.1 = (number % 2 == 0) == has_indexes;
                 let recorded = recorded();
                 let statement = match usize::try_from(number).ok().and_then(|at| recorded.get(at)) {
                     Some(sql) => Statement::recorded(sql),
@@ -235,22 +239,29 @@ impl Pair {
 
     /// Runs a statement on both servers. After a write, `shows` reads the changed table.
     async fn ask(&self, sql: &str, shows: Option<&str>) -> (Outcome, Outcome) {
+        let (wire, uses_wire) = &self.wire;
         let Some(shows) = shows else {
-            return tokio::join!(self.duet.run(sql, 0), self.postgres.run(sql));
+            return match uses_wire {
+                true => tokio::join!(wire.run(sql), self.postgres.run(sql)),
+                false => tokio::join!(self.duet.run(sql, 0), self.postgres.run(sql)),
+            };
         };
         let _writing = self.writing.lock().await;
         let transaction = format!("BEGIN; {sql}; {shows}; ROLLBACK");
-        self.postgres.run("BEGIN").await;
-        let mut postgres = self.postgres.run(sql).await;
-        let mut duet = self.duet.run(&transaction, 1).await;
+        let [expected, expected_rows] = self.postgres.rehearse(sql, shows).await;
+        let [found, found_rows] = match uses_wire {
+            true => wire.rehearse(sql, shows).await,
+            false => [
+                self.duet.run(&transaction, 1).await,
+                self.duet.run(&transaction, 2).await,
+            ],
+        };
         // If the results of the statement itself are equal, compare the content of the table
         // instead.
-        if compare::compare(sql, &duet, &postgres).is_none() && matches!(duet, Outcome::Answer(_)) {
-            postgres = self.postgres.run(shows).await;
-            duet = self.duet.run(&transaction, 2).await;
+        match (compare::compare(sql, &found, &expected), &found) {
+            (None, Outcome::Answer(_)) => (found_rows, expected_rows),
+            _ => (found, expected),
         }
-        self.postgres.run("ROLLBACK").await;
-        (duet, postgres)
     }
 
     /// Replaces the statement with smaller ones as long as they still have a fault of the same

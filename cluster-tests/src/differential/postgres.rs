@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use super::answer::{Answer, Cell, Column, Kind, Outcome, Refusal};
-use crate::wait;
+use crate::{Cluster, ROOT_PASSWORD, wait};
 
 /// Directories in which packages install the server, with a subdirectory for each version.
 const VERSIONS: [&str; 2] = ["/usr/lib/postgresql", "/usr/pgsql"];
@@ -143,6 +143,25 @@ impl Drop for Postgres {
 pub struct Connection(Client);
 
 impl Connection {
+    /// Connects to the PostgreSQL port of a cluster, and selects a namespace.
+    pub async fn to_duet(cluster: &Cluster, namespace: &str) -> Connection {
+        let (address, mut config) = (cluster.nodes()[0].pg, Config::new());
+        config.host(address.ip().to_string()).port(address.port());
+        config.user("root").password(ROOT_PASSWORD).dbname("duet");
+        config.options(format!("-c search_path={namespace}"));
+        let (client, connection) = config.connect(NoTls).await.expect("the node accepts");
+        tokio::spawn(connection);
+        Connection(client)
+    }
+
+    /// Runs a write and then a query, and rolls both back.
+    pub async fn rehearse(&self, write: &str, query: &str) -> [Outcome; 2] {
+        self.run("BEGIN").await;
+        let outcomes = [self.run(write).await, self.run(query).await];
+        self.run("ROLLBACK").await;
+        outcomes
+    }
+
     /// Runs one statement.
     pub async fn run(&self, sql: &str) -> Outcome {
         match self.try_run(sql).await {
@@ -182,7 +201,7 @@ pub fn refusal(error: &tokio_postgres::Error) -> Refusal {
         message: error
             .as_db_error()
             .map_or_else(|| error.to_string(), |error| error.message().to_owned()),
-        is_internal: false,
+        is_internal: error.code().is_some_and(|code| code.code() == "XX000"),
     }
 }
 

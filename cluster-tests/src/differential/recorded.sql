@@ -92,3 +92,7 @@ SELECT generate_subscripts(n, 1) FROM plain
 SELECT ARRAY[n] LIKE NULL FROM plain
 SELECT 1.5::numeric || raw FROM plain
 SELECT moment + NULL, moment - NULL, day - NULL, clock + NULL FROM plain
+-- Literals with casts, which the direct executor may turn into parameters.
+SELECT id FROM (SELECT id, id * interval '1 day' AS i FROM plain) s WHERE i = '7'::interval day ORDER BY id
+SELECT id FROM plain WHERE name = 'abc'::varchar(1) OR price < '1.25'::numeric(4, 1) ORDER BY id
+SELECT id FROM plain WHERE moment < '2024-03-01 10:00:00.6'::timestamp(0) AND n > '1'::smallint ORDER BY id

@@ -3,6 +3,7 @@ import json
 import math
 import pickle
 from datetime import date
+from decimal import Decimal
 
 import numpy as np
 import pytest
@@ -40,21 +41,33 @@ def test_a_result_has_its_notices(root):
         assert transaction.sql("SELECT 1").notices == []
 
 
-def test_an_older_node_takes_a_form_with_a_list(root, ns, tmp_path):
-    def older(path, body, forward):
-        if b"json_params" not in body:
-            return forward()
-        error = {"code": "INVALID_INPUT", "retryable": False, "maybe_applied": False}
-        error["message"] = 'invalid form: unknown part "json_params"; the parts are sql, params'
-        return Response(400, "application/json", [json.dumps({"error": error}).encode()])
+def test_a_request_with_a_file_keeps_its_types(root):
+    root.sql("CREATE TABLE t (docs JSONB[], price JSONB, f FILE)")
+    insert = "INSERT INTO t VALUES ($1, to_jsonb($2), FILE('f')) RETURNING docs, price::text"
+    rows = root.sql(insert, [[Json("s")], Decimal("1.50")], files={"f": duetdb.Upload(b"content")})
+    assert rows == [{"docs": ["s"], "price": "1.50"}]
 
-    root.sql("CREATE TABLE t (docs JSONB[], f FILE)")
-    (tmp_path / "f").write_text("content")
-    insert = f"INSERT INTO {ns}.t VALUES ($1, FILE('f')) RETURNING *"
-    with proxy(older) as url, Client(url) as proxied:
-        for db in [root, proxied]:
-            [row] = db.sql(insert, [[Json("s")]], files={"f": duetdb.Upload(tmp_path / "f")})
-            assert (row["docs"], root.download("t", row["f"])) == (["s"], b"content")
+
+def test_a_time_keeps_its_microseconds(root):
+    root.sql("CREATE TABLE t (at TIMESTAMPTZ); INSERT INTO t VALUES ('2026-01-01 10:00:00.123456')")
+    [row] = root.sql("SELECT at FROM t")
+    assert root.sql("SELECT at = $1 AS same FROM t", [row["at"]]) == [{"same": True}]
+
+
+def test_an_error_says_what_has_committed(root, ns):
+    paths = []
+
+    def counting(path, _, forward):
+        paths.append(path)
+        return forward()
+
+    root.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    insert = f"INSERT INTO {ns}.t VALUES (1)"
+    with proxy(counting) as url, Client(url) as db, pytest.raises(duetdb.Error) as raised:
+        db.sql(f"{insert}; {insert}")
+    error = raised.value
+    assert (error.maybe_applied, error.sqlstate, error.details["committed"]) == (True, "23505", 1)
+    assert paths.count("/v1/api/sql") == 1
 
 
 @pytest.mark.parametrize("payload", ["full", "diff"])

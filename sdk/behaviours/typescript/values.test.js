@@ -35,21 +35,39 @@ describe("values", { concurrency: 3 }, () => {
     assert.equal((await root.sql("SELECT 1")).notices, undefined);
   });
 
-  test("an_older_node_takes_a_form_with_a_list", async (t) => {
+  test("a_request_with_a_file_keeps_its_types", async () => {
+    const { root } = await setUp();
+    await root.sql("CREATE TABLE t (docs JSONB[], n JSONB, f FILE)");
+    const insert = "INSERT INTO t VALUES ($1, to_jsonb($2), FILE('f')) RETURNING docs, n";
+    const files = { f: new Blob(["content"]) };
+    const { rows } = await root.sql(insert, [[{ toJSON: () => "s" }], 7n], { files });
+    assert.deepEqual(rows, [{ docs: ["s"], n: 7 }]);
+  });
+
+  test("a_time_keeps_its_microseconds", async () => {
+    const { root } = await setUp();
+    await root.sql(`CREATE TABLE t (at TIMESTAMPTZ, local TIMESTAMP);
+      INSERT INTO t VALUES ('2026-01-01 10:00:00.123456', '1960-01-01 10:00:00.999999')`);
+    const [{ at, local }] = (await root.sql("SELECT * FROM t")).rows;
+    const query = "SELECT at = $1 AS one, at = ANY ($2) AS many, local = $3 AS local FROM t";
+    const same = async () => (await root.sql(query, [at, [at], local])).rows;
+    assert.deepEqual(await same(), [{ one: true, many: true, local: true }]);
+    at.setUTCFullYear(2027);
+    assert.deepEqual(await same(), [{ one: false, many: false, local: true }]);
+  });
+
+  test("an_error_says_what_has_committed", async (t) => {
     const { root, ns } = await setUp();
-    await root.sql("CREATE TABLE t (docs JSONB[], f FILE)");
-    const { url } = await proxy(t, ({ body, response }) => {
-      if (!body.includes("json_params")) return;
-      const message = 'invalid form: unknown part "json_params"; the parts are sql, params';
-      const error = { message, code: "INVALID_INPUT", retryable: false, maybe_applied: false };
-      response.writeHead(400).end(JSON.stringify({ error }));
+    await root.sql("CREATE TABLE t (id INT PRIMARY KEY)");
+    const insert = `INSERT INTO ${ns}.t VALUES (1)`;
+    let requests = 0;
+    const { url } = await proxy(t, ({ body }) => void (requests += body.includes(insert)));
+    await assert.rejects(new Client(url).sql(`${insert}; ${insert}`), {
+      maybeApplied: true,
+      sqlstate: "23505",
+      details: { statement: 1, committed: 1 },
     });
-    const insert = `INSERT INTO ${ns}.t VALUES ($1, FILE('f')) RETURNING docs`;
-    for (const db of [root, new Client(url)]) {
-      const files = { f: new Blob(["content"]) };
-      const { rows } = await db.sql(insert, [[{ toJSON: () => "s" }]], { files });
-      assert.deepEqual(rows, [{ docs: ["s"] }]);
-    }
+    assert.equal(requests, 1);
   });
 
   test("a_job_gets_json_elements_unchanged", async () => {

@@ -227,9 +227,9 @@ async fn only_jsonb_has_a_version_in_a_binary_copy() {
         CREATE TABLE t (id INT PRIMARY KEY, a JSON, b JSONB, list JSON[]);
         CREATE VIEW v AS SELECT * FROM t";
     client.batch_execute(create).await.unwrap();
-    // One dimension, no NULL, the type `jsonb`, one element from position 1, and its length.
-    let list = [1_i32, 0, 3802, 1, 1, 2].map(i32::to_be_bytes).concat();
-    let list = [list, b"\x017".to_vec()].concat();
+    // One dimension, no NULL, the type `json`, one element from position 1, and its length.
+    let list = [1_i32, 0, 114, 1, 1, 1].map(i32::to_be_bytes).concat();
+    let list = [list, b"7".to_vec()].concat();
     let mut data = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x04".to_vec();
     for value in [&1_i32.to_be_bytes()[..], b"[1,2]", b"\x01[3]", &list] {
         data.extend(i32::try_from(value.len()).unwrap().to_be_bytes());
@@ -260,13 +260,11 @@ async fn only_jsonb_has_a_version_in_a_binary_copy() {
             .iter()
             .map(|of| of.type_().name())
             .collect();
-        assert_eq!(types, ["int4", "jsonb", "jsonb", "_jsonb"], "{query}");
+        assert_eq!(types, ["int4", "json", "jsonb", "_json"], "{query}");
         let copy = format!("COPY ({query}) TO STDOUT BINARY");
         let parts = client.copy_out(&copy).await.unwrap();
         let parts: Vec<Bytes> = parts.try_collect().await.unwrap();
-        let copied = parts.concat();
-        let has_version = copied.windows(6).any(|part| part == b"\x01[1,2]");
-        assert!(has_version, "{query}");
+        assert_eq!(parts.concat(), data, "{query}");
     }
 }
 

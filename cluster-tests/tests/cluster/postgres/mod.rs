@@ -9,6 +9,7 @@ mod logins;
 mod prepared;
 mod settings;
 mod temporary_tables;
+mod texts;
 pub mod time_zones;
 mod timeouts;
 pub mod wire;

@@ -131,68 +131,43 @@ async fn the_statements_with_which_npgsql_resets_a_connection_work() {
     }
 }
 
-/// Checks the setting, and the type of the column in descriptions and copies of the table `docs`.
-async fn assert_json_as_json(client: &Client, is_on: bool) {
-    let (setting, name) = if is_on {
-        ("on", "json")
-    } else {
-        ("off", "jsonb")
-    };
-    for query in [
-        "SHOW json_as_json",
-        "SELECT current_setting('json_as_json')",
-    ] {
-        assert_eq!(value(client, query).await, setting);
-    }
-    let row = client
-        .query_one("SELECT * FROM app.docs", &[])
-        .await
-        .unwrap();
-    assert_eq!(row.columns()[0].type_().name(), name);
-    assert_eq!(row.get::<_, serde_json::Value>(0), 42);
-    let parts = client.copy_out("COPY app.docs TO STDOUT BINARY").await;
-    let parts: Vec<_> = parts.unwrap().try_collect().await.unwrap();
-    assert_eq!(parts.concat().ends_with(b"\x0142\xff\xff"), !is_on);
-}
-
 #[tokio::test]
-async fn json_as_json_applies_to_a_session_or_the_system() {
-    let cluster = Cluster::start(3).await;
-    let client = root(&cluster, 1).await;
-    let create = "CREATE NAMESPACE app; CREATE TABLE app.docs (doc JSON);
-        INSERT INTO app.docs VALUES ('42')";
+async fn json_is_json_whatever_json_as_json_says() {
+    let cluster = Cluster::start(size::nodes()).await;
+    let client = root(&cluster, cluster.nodes().len() - 1).await;
+    let create = "CREATE TABLE docs (doc JSON); INSERT INTO docs VALUES ('42')";
     client.batch_execute(create).await.unwrap();
-    let prepared = client.prepare("SELECT * FROM app.docs").await.unwrap();
-    for (statement, is_on, is_default) in [
-        ("SET json_as_json = true", true, false),
-        ("RESET json_as_json", false, false),
-        ("ALTER SYSTEM SET json_as_json = on", false, true),
-        ("ALTER SYSTEM RESET json_as_json", false, false),
+    for statement in [
+        "RESET ALL",
+        "SET json_as_json = off; ALTER SYSTEM SET json_as_json = on",
     ] {
-        client.batch_execute(statement).await.expect(statement);
-        assert_json_as_json(&client, is_on).await;
-        assert_json_as_json(&root(&cluster, 1).await, is_default).await;
-        let option = format!("-c json_as_json={}", !is_default);
-        assert_json_as_json(&connect(&cluster, &option).await.unwrap(), !is_default).await;
-        let row = client.query_one(&prepared, &[]).await.expect(statement);
-        assert_eq!(row.get::<_, serde_json::Value>(0), 42);
-    }
-    let computed = "SELECT json_agg(doc), $1::json, (1, 2), jsonb_agg(doc) FROM app.docs";
-    for (setting, expected) in [
-        ("on", "jsonb jsonb jsonb text jsonb"),
-        ("all", "json json json record jsonb"),
-    ] {
-        let set = format!("ALTER SYSTEM SET json_as_json = {setting}");
-        client.batch_execute(&set).await.unwrap();
-        let described = root(&cluster, 1).await.prepare(computed).await.unwrap();
+        for statement in statement.split(';') {
+            client.batch_execute(statement).await.expect(statement);
+        }
+        let query = "SELECT min(doc::text)::json, json_agg(doc), $1::json, (1, 2), \
+                     jsonb_agg(doc) FROM docs";
+        let described = client.prepare(query).await.unwrap();
         let columns = described.columns().iter().map(Column::type_);
         let types = described.params().iter().chain(columns);
         let names: Vec<&str> = types.map(Type::name).collect();
-        assert_eq!(names.join(" "), expected);
+        assert_eq!(names.join(" "), "json json json json record jsonb");
+        let row = client.query_one("SELECT * FROM docs", &[]).await.unwrap();
+        assert_eq!(row.columns()[0].type_().name(), "json");
+        let parts = client.copy_out("COPY docs TO STDOUT BINARY").await;
+        let parts: Vec<_> = parts.unwrap().try_collect().await.unwrap();
+        assert!(parts.concat().ends_with(b"\0\0\0\x0242\xff\xff"));
     }
-    for invalid in ["SET json_as_json = 2", "ALTER SYSTEM SET json_as_json = 2"] {
-        client.batch_execute(invalid).await.expect_err(invalid);
-    }
+}
+
+#[tokio::test]
+async fn a_login_fails_for_a_setting_that_would_be_ignored() {
+    let cluster = Cluster::start(1).await;
+    let misspelled = connect(&cluster, "-c default_transaction_readonly=on").await;
+    assert_eq!(
+        misspelled.unwrap_err().code(),
+        Some(&SqlState::UNDEFINED_OBJECT)
+    );
+    connect(&cluster, "-c work_mem=8MB").await.unwrap();
 }
 
 #[tokio::test]

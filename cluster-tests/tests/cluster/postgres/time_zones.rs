@@ -122,3 +122,28 @@ async fn prepared_statements_keep_their_meaning_in_other_time_zones() {
     let row = client.query_one(&noon, &[]).await.unwrap();
     assert_eq!(row.get::<_, &str>(0), "2024-07-01 21:00:00+09");
 }
+
+#[tokio::test]
+async fn a_large_table_is_not_checked_in_the_wrong_zone() {
+    let cluster = Cluster::start(1).await;
+    let client = connect(&cluster, 0, "America/New_York").await;
+    let table = "CREATE TABLE t AS SELECT TIMESTAMPTZ '2026-01-01 03:00Z' AS at \
+                 FROM generate_series(1, 1100)";
+    client.batch_execute(table).await.unwrap();
+    for (condition, expected) in [
+        ("at::date >= '2026-01-01'", Some("0A000")),
+        (
+            "(at AT TIME ZONE 'EST')::date >= '2026-01-01'",
+            Some("23514"),
+        ),
+        (
+            "at - at < '1 day' AND extract(epoch FROM at) > 0 AND at < now()",
+            None,
+        ),
+    ] {
+        let add = format!("ALTER TABLE t ADD CHECK ({condition})");
+        let failed = client.batch_execute(&add).await.err();
+        let state = failed.as_ref().map(|error| error.code().unwrap().code());
+        assert_eq!(state, expected, "{condition}");
+    }
+}

@@ -19,6 +19,20 @@ async fn a_list_of_objects_is_json() {
 }
 
 #[tokio::test]
+async fn an_error_says_what_has_committed() {
+    let app = App::start(1).await;
+    let insert = "INSERT INTO app.questions (id) VALUES ('a')";
+    let twice = format!("{insert}; {insert}");
+    let error = app.cluster.client().sql(&twice).await.unwrap_err();
+    assert!(error.maybe_applied(), "{error}");
+    // The client has not waited for another outcome.
+    let client::Error::Refused(refused) = error else {
+        panic!("{error}");
+    };
+    assert_eq!(refused.sqlstate.as_deref(), Some("23505"));
+}
+
+#[tokio::test]
 async fn a_result_has_its_notices() {
     let app = App::start(1).await;
     let notify = "DO $$ BEGIN RAISE NOTICE 'seen'; END $$";

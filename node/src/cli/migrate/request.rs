@@ -95,7 +95,9 @@ impl<'a> Request<'a> {
         };
         let answer = answer.map_err(|error| {
             let advice = (error.code() == Some(ErrorCode::WriteConflict)).then_some(WAY_TO_REWRITE);
-            let (is_certain, error) = (!error.maybe_applied(), self.locate(error));
+            // The statements before a refused one can have committed, and are recorded.
+            let is_certain = !matches!(error, client::Error::Unknown(_));
+            let error = self.locate(error);
             let error = match advice {
                 Some(advice) => CliError::Migration(format!("{error}\n{advice}")),
                 None => error,

@@ -79,7 +79,7 @@ pub async fn send_text(
         if is_file {
             terminal::progress(format_args!("trying again after: {error}"));
         }
-        if error.maybe_applied() {
+        if matches!(error, client::Error::Unknown(_)) {
             unknown = Some(error);
         }
         tokio::time::sleep(PAUSE).await;

@@ -207,7 +207,12 @@ async fn consume(user: &User, request: &str) -> Vec<Value> {
     let mut request: Value = serde_json::from_str(request).expect("the request is JSON");
     request["start"] = json!("Earliest");
     request["timeout_seconds"] = json!(0);
-    let reply = user.consume(request.clone()).await;
+    // Without a group, a node that lags would return only the first messages.
+    let index = user.sql("SELECT 1").await.index().to_string();
+    let (url, current) = (user.api().next_url(), [("Duet-Min-Index", index.as_str())]);
+    let reply = user
+        .post_with(url, "/v1/api/topics/consume", &request, &current)
+        .await;
     if let Some(lease) = reply.body["lease_id"].as_str() {
         let insert = "INSERT INTO app.leases VALUES ($1, $2) ON CONFLICT DO NOTHING";
         let stored = user

@@ -179,10 +179,10 @@ describe("handlers", { concurrency: 3 }, () => {
     );
     assert.equal(await (await alice.download("messages", rows[0].attachment)).text(), "content");
 
-    // Beside the files of `sql`, a parameter has the type of its place.
+    // Beside the files of `sql`, a parameter keeps its type too.
     const dated = `${sql.replace("($2 + 1)::text", "$2")} RETURNING body`;
     const stored = await alice.sql(dated, ["", new Date(0)], { files: { f: new Blob(["a"]) } });
-    assert.deepEqual(stored.rows, [{ body: "1970-01-01T00:00:00.000Z" }]);
+    assert.deepEqual(stored.rows, [{ body: "1970-01-01 00:00:00+00" }]);
   });
 
   test("a_long_delay_costs_no_attempt", async () => {

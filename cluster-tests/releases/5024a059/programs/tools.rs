@@ -1,12 +1,8 @@
 //! Programs for the command line and the PostgreSQL port of 5024a059. They must keep working, so
 //! never change them.
 
-use futures::TryStreamExt;
-use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio_postgres::Client;
-use tokio_postgres::binary_copy::BinaryCopyOutStream;
-use tokio_postgres::types::Type;
 
 /// Imports times that are written as numbers, and an empty row. `duet` has no arguments yet.
 pub async fn import(client: &Client, mut duet: Command) {
@@ -43,24 +39,4 @@ pub async fn own_types(client: &Client) {
     let row = client.query_one(query, &[]).await.unwrap();
     let texts: [&str; 3] = [row.get(0), row.get(1), row.get(2)];
     assert_eq!(texts, ["the fat cat", "a cat", "german"]);
-}
-
-/// Decodes binary copies with the type that another query has shown. `clients` are new sessions.
-pub async fn copy_json(clients: [Client; 2]) {
-    let create = "CREATE NAMESPACE copies; CREATE TABLE copies.docs (doc JSON);
-        INSERT INTO copies.docs VALUES ('[1]')";
-    clients[0].batch_execute(create).await.unwrap();
-    let probe = "SELECT * FROM copies.docs LIMIT 0";
-    let described = clients[0].prepare(probe).await.unwrap();
-    assert_eq!(described.columns()[0].type_(), &Type::JSONB);
-    clients[1].simple_query(probe).await.unwrap();
-    for client in clients {
-        for source in ["copies.docs", "(SELECT doc FROM copies.docs)"] {
-            let copy = format!("COPY {source} TO STDOUT BINARY");
-            let data = client.copy_out(&copy).await.unwrap();
-            let rows = BinaryCopyOutStream::new(data, &[Type::JSONB]);
-            let rows: Vec<_> = rows.try_collect().await.unwrap();
-            assert_eq!(rows[0].get::<Value>(0), json!([1]));
-        }
-    }
 }

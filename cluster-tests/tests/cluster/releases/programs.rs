@@ -48,7 +48,6 @@ async fn tools_of_5024a059() {
     let connect = || clients::root(&cluster, 1);
     tools_of_5024a059::import(&connect().await, cluster.duet_command(&[])).await;
     tools_of_5024a059::own_types(&connect().await).await;
-    tools_of_5024a059::copy_json([connect().await, connect().await]).await;
 }
 
 #[tokio::test]

@@ -152,7 +152,7 @@ impl Groups {
             }
             (CommandKind::Ack(ack), CommandResult::Acknowledged { committed }) => {
                 let found = match ack.upto_offset {
-                    Some(upto) => self.ack_upto(now, ack, upto),
+                    Some(upto) => self.ack_upto(ack, upto),
                     None => self.ack_lease(ack),
                 };
                 assert_eq!(found, *committed);
@@ -270,7 +270,7 @@ impl Groups {
         progress.committed
     }
 
-    fn ack_upto(&mut self, now: u64, ack: &Ack, upto: u64) -> u64 {
+    fn ack_upto(&mut self, ack: &Ack, upto: u64) -> u64 {
         let key = (ack.topic_id, ack.group.clone(), ack.partition);
         let leases = &self.leases;
         let progress = self
@@ -282,10 +282,14 @@ impl Groups {
             progress.next = progress.committed;
             return progress.committed;
         }
+        let holder = progress.granted.get(&upto).and_then(|of| of.lease.as_ref());
+        let has_name = !ack.consumer_id.is_empty();
         let upto = progress.granted.range(..=upto);
         let allowed = upto.filter(|(_, delivery)| match &delivery.lease {
-            None => delivery.releaser.as_ref() == Some(&ack.consumer_id),
-            Some(lease) => leases[lease].consumer == ack.consumer_id || delivery.ready_at <= now,
+            None => has_name && delivery.releaser.as_ref() == Some(&ack.consumer_id),
+            Some(lease) => {
+                leases[lease].consumer == ack.consumer_id && (has_name || holder == Some(lease))
+            }
         });
         let offsets: Vec<u64> = allowed.map(|(offset, _)| *offset).collect();
         progress.finish(offsets);

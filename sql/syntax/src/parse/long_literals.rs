@@ -32,7 +32,7 @@ pub struct Shortened {
     pub literals: Vec<String>,
 }
 
-/// What [`scan`] has found in a statement.
+/// The parts of a statement that [`scan`] has found.
 #[derive(Default)]
 struct Scanned {
     /// The position of its semicolon, or the end of the text.

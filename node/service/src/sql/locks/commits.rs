@@ -24,7 +24,7 @@ use crate::limits::COMMITTED_LOCKS_MAX;
 use crate::requests::call::CallFailure;
 use crate::state::consensus::{Consensus, too_late};
 
-/// What a transaction does with an existing row.
+/// The way in which a transaction uses an existing row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Shared,

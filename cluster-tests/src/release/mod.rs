@@ -9,11 +9,16 @@
 //! answers.txt          the release's answers to read.txt with its data directory
 //! answers-restored.txt the same after a restore, which ends all leases
 //! three-nodes.tar.gz   the data of three nodes, of which one lags, see `three_nodes`
-//! interface.txt        its commands, flags, routes and metrics, see `interface`
-//! system-tables.txt    the columns of its system tables
-//! rust.txt             the public items of `api` and `client`, which `cargo xtask tidy` compares
 //! programs/            a program for each SDK
 //! programs/data.tar.gz a stopped node with jobs that the programs have begun, and must finish
+//! ```
+//!
+//! The release whose manual programs may rely on also has these files:
+//!
+//! ```text
+//! interface.txt        its commands, flags, routes and metrics, see `interface`
+//! system-tables.txt    the columns of its system tables
+//! projects.tar.gz      the projects of `duet init`
 //! manual.tar.gz        the pages of its manual, and its tests that run their examples
 //! ```
 
@@ -147,15 +152,9 @@ impl Release {
         cluster
     }
 
-    /// Starts a cluster for one of its programs: a node with the jobs that they have begun with the
-    /// release's SDKs, or three empty nodes if the release has no such jobs.
+    /// Starts a node with the jobs that its programs have begun with the release's SDKs.
     pub async fn cluster_for_program(&self) -> Cluster {
         let programs = Release(self.0.join("programs"));
-        if !programs.0.join(DATA).exists() {
-            let cluster = Cluster::start(3).await;
-            cluster.root().await.ok(UPGRADE_STEP).await;
-            return cluster;
-        }
         let mut cluster = programs.unpack(Form::Stopped).await;
         cluster.restart(&[0]).await;
         cluster

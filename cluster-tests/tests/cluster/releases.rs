@@ -1,4 +1,4 @@
-//! This build opens the data of every release, gives the same answers, and keeps its interface.
+//! This build opens the data of every release with the same answers, and keeps the last interface.
 
 mod dropped_group;
 mod files;
@@ -100,18 +100,11 @@ async fn an_encrypted_backup_is_restored_with_its_archived_log() {
 
 #[tokio::test]
 async fn statements_flags_routes_and_metrics_remain() {
-    let mut unchecked = releases_with(INTERFACE);
-    unchecked.sort_by_cached_key(|release| release.text("write.txt").len());
-    while let Some(longest) = unchecked.last() {
-        // One run also serves the releases with whose statements this script begins.
-        let (script, now) = (longest.text("write.txt"), longest.interface().await);
-        let has_run = |release: &mut Release| script.starts_with(&release.text("write.txt"));
-        for release in unchecked.extract_if(.., has_run) {
-            let then = release.text(INTERFACE);
-            let is_lost = |name: &&str| !now.contains(*name) && !REMOVED.contains(name);
-            let lost: Vec<&str> = then.lines().filter(is_lost).collect();
-            assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
-        }
+    for release in releases_with(INTERFACE) {
+        let (then, now) = (release.text(INTERFACE), release.interface().await);
+        let is_lost = |name: &&str| !now.contains(*name) && !REMOVED.contains(name);
+        let lost: Vec<&str> = then.lines().filter(is_lost).collect();
+        assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
     }
 }
 

@@ -25,6 +25,24 @@ function pay({ item }, { context: { job } }) {
   job.write("INSERT INTO todos (title) VALUES ($1)", [item]);
 }
 
+/** Responds when it has subscribed, and ends the body when the row exists. */
+async function awaitRow(db, request) {
+  const id = Number(new URL(request.url).searchParams.get("id"));
+  const states = db.live("notes", { where: { id } })[Symbol.asyncIterator]();
+  await states.next();
+  const bytes = (text) => new TextEncoder().encode(text);
+  const body = new ReadableStream({
+    start: (output) => output.enqueue(bytes("row ")),
+    async pull(output) {
+      const { value } = await states.next();
+      await states.return();
+      output.enqueue(bytes(String(value[0].id)));
+      output.close();
+    },
+  });
+  return new Response(body);
+}
+
 function routesOf({ urls, client, modelUrl, secret }) {
   const db = new Client(urls, client);
   const answer = chatAgent({
@@ -38,6 +56,7 @@ function routesOf({ urls, client, modelUrl, secret }) {
   return {
     "/questions": db.wakeHandler("questions", "agent", choose, { secret }),
     "/tasks": db.wakeHandler("tasks", "agent", ask, { secret }),
+    "/notes": (request) => awaitRow(db, request),
   };
 }
 

@@ -87,6 +87,7 @@ async function payAfterApproval(t, { flags, waitUntil }) {
   await assertEqualsReload(alice, chat);
   await until(async () => (await alice.jobs("questions", "c")).length === 0);
   await raceAcrossRuns(alice);
+  await subscribeInRequests(root, url);
   assert.equal(await stop(), "");
 }
 
@@ -97,6 +98,18 @@ async function raceAcrossRuns(alice) {
   for (const name of ["ok", "go"]) await alice.signal("questions", "race", name, name);
   await until(async () => (await alice.jobs("questions", "race")).length === 0);
   assert.deepEqual((await todos(alice)).sort(), ["late,go,ok", "pay the rent"]);
+}
+
+/** Requests that share a client subscribe, at the same time and after each other. */
+async function subscribeInRequests(root, url) {
+  await root.sql("CREATE TABLE notes (id INT PRIMARY KEY); GRANT SELECT ON notes TO PUBLIC");
+  for (const ids of [[1, 2], [3], [4, 5, 6]]) {
+    const responses = await Promise.all(ids.map((id) => fetch(`${url}/notes?id=${id}`)));
+    for (const [at, response] of responses.entries()) {
+      await root.sql("INSERT INTO notes VALUES ($1)", [ids[at]]);
+      assert.equal(await response.text(), `row ${ids[at]}`);
+    }
+  }
 }
 
 const VARIANTS = {

@@ -214,7 +214,7 @@ async fn saved_files_take_effect_and_errors_wait_for_a_correction() {
 }
 
 #[tokio::test]
-#[ignore = "runs the page, the worker, the tests and the compiler of four projects"]
+#[ignore = "runs the page, the worker, the tests and the compiler of two projects"]
 async fn the_projects_of_releases_still_run() {
     let python = PathBuf::from(interpreter().as_std().get_program());
     let sdk = root().join("sdk/python/src");

@@ -20,9 +20,8 @@ interface Row {
   started_at: Date;
   duration_ms: bigint;
   in_transaction: boolean;
-  /** An older node has neither column. */
-  rows_returned?: bigint | null;
-  keys_read?: bigint | null;
+  rows_returned: bigint | null;
+  keys_read: bigint | null;
 }
 
 const QUERY = "SELECT * FROM system.activity ORDER BY started_at";

@@ -28,8 +28,7 @@ interface Status {
   term: number;
   members: Member[];
   archived_seconds_ago?: number;
-  /** Missing if a node of an earlier release has responded. */
-  quorum?: { leader_id: number | null; voters: number; responding: number; needed: number };
+  quorum: { leader_id: number | null; voters: number; responding: number; needed: number };
 }
 
 interface Finding {
@@ -71,7 +70,7 @@ async function loadCluster(
     diagnosis.findings.push(...(await Promise.all(asked.map(readiness))).flat());
   }
   // A leader keeps its role when it loses the quorum, but it cannot act as one.
-  if (status.quorum) status.leader_id = status.quorum.leader_id;
+  status.leader_id = status.quorum.leader_id;
   for (const member of status.members) {
     if (member.node_id === status.leader_id) member.role = "leader";
     else if (member.role === "leader") member.role = "former leader";
@@ -170,8 +169,8 @@ function Figures({ status, diagnosis }: { status: Status; diagnosis?: Diagnosis 
       />
       <Figure
         title="Voters that respond"
-        value={quorum ? `${quorum.responding} of ${quorum.voters}` : "Unknown"}
-        note={quorum ? `A write needs ${quorum.needed}` : "The node runs an earlier release"}
+        value={`${quorum.responding} of ${quorum.voters}`}
+        note={`A write needs ${quorum.needed}`}
       />
       {diagnosis && (
         <Figure

@@ -148,29 +148,25 @@ def test_commits_whose_shared_response_is_lost_apply_once(
     assert (answers(alice), group(root, ns)["lag"], caplog.text) == (replies(KEYS), 0, "")
 
 
-def test_commits_go_singly_to_an_older_node(alice, work_through, together):
+def test_commits_go_singly_if_a_proxy_refuses_the_route(alice, work_through, together):
     paths = []
 
-    def older(path, body, forward):
+    def refuses_route(path, body, forward):
         paths.append(path)
         return Response(404, "text/plain", []) if path == SHARED else forward()
 
     alice.batch((ASK, [key]) for key in KEYS)
-    work_through(older, step_and_reply)
+    work_through(refuses_route, step_and_reply)
     assert (answers(alice), paths.count(SHARED)) == (replies(KEYS), 1)
 
 
-@pytest.mark.parametrize("is_older", [False, True], ids=["new", "old"])
-def test_a_new_job_does_not_ask_for_its_steps(alice, work_through, is_older):
+def test_a_new_job_does_not_ask_for_its_steps(alice, work_through):
     events = []
 
     def node(path, body, forward):
         if b"SHOW STEPS" in body:
             events.append("asks")
-        response = forward()
-        if is_older:
-            response.lines = (line.replace(b'"has_steps"', b'"other"') for line in response.lines)
-        return response
+        return forward()
 
     async def answer(job):
         plan = await job.step("plan", lambda: events.append("plans") or "plan")
@@ -180,5 +176,5 @@ def test_a_new_job_does_not_ask_for_its_steps(alice, work_through, is_older):
     work_through(node, answer)
     assert alice.signal("questions", "a", "approval", "approved") == 1
     work_through(node, answer)
-    assert events == ["asks"] * is_older + ["plans", "asks"]
+    assert events == ["plans", "asks"]
     assert answers(alice) == ["plan approved 1"]

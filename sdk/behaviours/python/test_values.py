@@ -11,7 +11,7 @@ from helpers import Response, job_rows, proxy, with_topic
 
 import duetdb
 from duetdb import Client, Json
-from harness import ASK, REPLY, ROOT, answers
+from harness import ASK, REPLY, answers
 
 
 def test_a_list_of_objects_is_json(root):
@@ -96,30 +96,12 @@ def test_a_row_keeps_the_types_of_its_time(root, ns, payload):
     assert job_rows(root, "later") == rows
 
 
-def test_an_older_node_leaves_the_types_to_the_table(root, ns):
-    root.sql((ROOT / "sdk/behaviours/types.sql").read_text())
-    root.sql("INSERT INTO every (id) VALUES (1), (2)")
-    lookups = []
-
-    def rows(group, ignores_types):
-        def node(path, body, forward):
-            lookups.extend([group] if b"LIMIT 0" in body else [])
-            response = forward()
-            if not (ignores_types and b"column_types" in body):
-                return response
-            reply = response.json()
-            for message in reply.get("next", reply).get("messages", []):
-                del message["schema"]
-            return Response(response.status, response.kind, [json.dumps(reply).encode()])
-
-        seen = []
-        with proxy(node) as url, Client(url, namespace=ns, vectors="numbers") as db:
-            worker = db.worker("changes", group, lambda job: seen.append(job.row), concurrency=1)
-            worker.run_until_idle()
-        return seen
-
-    new, old = rows("new", False), rows("old", True)
-    assert ([row["big"] for row in new], repr(new), set(lookups)) == ([1, 1], repr(old), {"old"})
+def test_a_hidden_table_leaves_a_row_in_its_json_form(root, alice, ns):
+    root.sql(f"""CREATE TABLE t (id INT PRIMARY KEY, big BIGINT) WITH (ACCESS_LEVEL = 'DBA');
+                 CREATE TOPIC {ns}.rows; ALTER TOPIC {ns}.rows ADD SOURCE t ON INSERT;
+                 GRANT CONSUME ON TOPIC {ns}.rows TO alice;
+                 INSERT INTO t VALUES (1, 5)""")
+    assert job_rows(alice) == [{"id": 1, "big": "5"}]
 
 
 def test_numeric_arrays_are_vectors(root, ns):
@@ -205,17 +187,14 @@ def test_half_a_character_is_explained(root, alice):
     assert answers(alice) == ["cut 😀"]
 
 
-@pytest.mark.parametrize("without", [["tag"], ["rolled_back", "result_lost"]], ids=["new", "old"])
-def test_outcomes_do_not_depend_on_texts(root, ns, without):
+def test_outcomes_do_not_depend_on_texts(root, ns):
     root.sql("CREATE TABLE t (id INT PRIMARY KEY)")
 
     def translates(path, body, forward):
         response = forward()
         reply = response.json()
         for result in reply.get("results", []):
-            result["message"] = "erledigt"
-            for field in without:
-                result.pop(field, None)
+            result["message"] = result["tag"] = "erledigt"
         response.lines = [json.dumps(reply).encode()]
         return response
 

@@ -157,7 +157,7 @@ describe("commits", { timeout: 90_000 }, () => {
   });
 
   for (const status of [404, 405, 403]) {
-    test(`commits_go_singly_to_an_older_node (${status})`, async (t) => {
+    test(`commits_go_singly_if_a_proxy_refuses_the_route (${status})`, async (t) => {
       const { alice, ns } = await setUp();
       await ask(alice, ...KEYS);
       const refuse = ({ response }) => void response.writeHead(status).end();
@@ -167,30 +167,23 @@ describe("commits", { timeout: 90_000 }, () => {
     });
   }
 
-  for (const [name, asks] of Object.entries({ "a current node": 0, "an older node": 2 })) {
-    test(`a_new_job_does_not_ask_for_its_steps (${name})`, async (t) => {
-      const { alice, ns } = await setUp();
-      // The second message arrives with the commit of the first.
-      await ask(alice, "a", "waits");
-      let [asked, calls] = [0, 0];
-      const { url } = await proxy(t, ({ body, response }) => {
-        if (body.includes("SHOW STEPS")) asked += 1;
-        if (asks === 0) return;
-        return async (answer) => {
-          const older = (await text(answer)).replaceAll('"has_steps"', '"unknown"');
-          response.writeHead(answer.statusCode).end(older);
-        };
-      });
-      const handler = async (job) => {
-        const call = await job.step("count", () => (calls += 1));
-        if (job.key === "waits") await job.waitFor("go");
-        job.write(REPLY, [`${job.key} ${call}`]);
-      };
-      const run = () => drain(new Client(url, { namespace: ns }), handler, { concurrency: 1 });
-      assert.deepEqual([await run(), asked], [[], asks]);
-      await alice.signal("questions", "waits", "go");
-      assert.deepEqual([await run(), asked], [[], asks + 1]);
-      assert.deepEqual(await answers(alice), ["a 1", "waits 2"]);
+  test("a_new_job_does_not_ask_for_its_steps", async (t) => {
+    const { alice, ns } = await setUp();
+    // The second message arrives with the commit of the first.
+    await ask(alice, "a", "waits");
+    let [asked, calls] = [0, 0];
+    const { url } = await proxy(t, ({ body }) => {
+      if (body.includes("SHOW STEPS")) asked += 1;
     });
-  }
+    const handler = async (job) => {
+      const call = await job.step("count", () => (calls += 1));
+      if (job.key === "waits") await job.waitFor("go");
+      job.write(REPLY, [`${job.key} ${call}`]);
+    };
+    const run = () => drain(new Client(url, { namespace: ns }), handler, { concurrency: 1 });
+    assert.deepEqual([await run(), asked], [[], 0]);
+    await alice.signal("questions", "waits", "go");
+    assert.deepEqual([await run(), asked], [[], 1]);
+    assert.deepEqual(await answers(alice), ["a 1", "waits 2"]);
+  });
 });

@@ -55,10 +55,10 @@ test("writes_and_live_rows_have_their_log_index", async (t) => {
 test("subscriptions_share_a_stream", async (t) => {
   const { root, ns } = await setUp();
   await root.sql("CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE big (id INT, body TEXT)");
-  let [opened, isOld] = [0, false];
+  let [opened, refusesSharing] = [0, false];
   const { url, streams } = await proxy(t, ({ url, response }) => {
     if (url.includes("/stream")) opened += 1;
-    if (isOld && url.endsWith("/tables/stream")) response.writeHead(404).end();
+    if (refusesSharing && url.endsWith("/tables/stream")) response.writeHead(404).end();
   });
   const db = new Client(url, { namespace: ns });
   const row = (id) => watch(t, db.live("t", { where: { id } }));
@@ -94,7 +94,7 @@ test("subscriptions_share_a_stream", async (t) => {
   while (kinds.at(-1) !== "ready") kinds.push((await loading.next()).value.kind);
   assert.deepEqual(kinds, [...Array(12).fill("row"), "ready"]);
 
-  isOld = true;
+  refusesSharing = true;
   const third = new Client(url, { namespace: ns });
   await Promise.all([0, 1].map((id) => watch(t, third.live("t", { where: { id } })).has(1)));
 });

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { describe, test } from "node:test";
 
@@ -124,29 +123,15 @@ describe("values", { concurrency: 3 }, () => {
     assert.equal(requests, 1);
   });
 
-  test("an_older_node_leaves_the_types_to_the_table", async (t) => {
-    const { root, ns } = await setUp();
-    await root.sql(readFileSync(new URL("../types.sql", import.meta.url), "utf8"));
-    await root.sql("INSERT INTO every (id) VALUES (1), (2)");
-    const lookups = new Set();
-    async function rows(group, ignoresTypes) {
-      const { url } = await proxy(t, ({ body, response }) => {
-        if (body.includes("LIMIT 0")) lookups.add(group);
-        if (!ignoresTypes || !body.includes("column_types")) return;
-        return async (answer) => {
-          const reply = JSON.parse(await text(answer));
-          for (const message of (reply.next ?? reply).messages ?? []) delete message.schema;
-          response.writeHead(answer.statusCode).end(JSON.stringify(reply));
-        };
-      });
-      const [db, seen] = [new Client(url, { namespace: ns, vectors: "numbers" }), []];
-      const worker = db.worker("changes", group, (job) => seen.push(job.row), { concurrency: 1 });
-      await worker.runUntilIdle({ signals: false });
-      return seen;
-    }
-    const seen = await rows("new", false);
-    assert.deepEqual(seen, await rows("old", true));
-    assert.deepEqual([seen.map((row) => row.big), [...lookups]], [[1n, 1n], ["old"]]);
+  test("a_hidden_table_leaves_a_row_in_its_json_form", async () => {
+    const { root, alice, ns } = await setUp();
+    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, big BIGINT) WITH (ACCESS_LEVEL = 'DBA');
+      CREATE TOPIC ${ns}.rows; ALTER TOPIC ${ns}.rows ADD SOURCE t ON INSERT;
+      GRANT CONSUME ON TOPIC ${ns}.rows TO ${ns};
+      INSERT INTO t VALUES (1, 5)`);
+    const rows = [];
+    assert.deepEqual(await drain(alice, (job) => rows.push(job.row), { topic: "rows" }), []);
+    assert.deepEqual(rows, [{ id: 1, big: "5" }]);
   });
 
   test("numeric_arrays_are_vectors", async (t) => {

@@ -1,17 +1,13 @@
 // The routes for SQL and files, which clients, workers and streams share.
 
-import { NotFound, PermissionDenied } from "./errors.js";
 import type { Request, RequestOptions } from "./request.js";
 import { parts, qualified, result, type Result, type ResultBody, type Statement } from "./sql.js";
 import { activeTraceparent } from "./telemetry.js";
 import type { Transport } from "./transport.js";
 import { decoder, type Column, type Decoders, type FileCell, type Vectors } from "./values.js";
-import { now } from "./waiting.js";
 
 const SQL = "/v1/api/sql";
 const FILE_TICKET = "/v1/api/auth/file-ticket";
-/** For this long, a worker of an older node does not notice that a column has another type. */
-const COLUMNS_KEPT_SECONDS = 10;
 
 /** A request with an idempotency key, whose statements end with an ACK, a STEP or a SPAWN. */
 export interface Commit extends Request {
@@ -42,17 +38,16 @@ export class Api {
     readonly transport: Transport,
     private readonly settings: { namespace: string | undefined; vectors: Vectors },
     private readonly defaults: RequestOptions = {},
-    private readonly payloads = new Map<string, { until: number; decoders: Decoders }>(),
   ) {}
 
   /** Returns the same routes with further defaults. */
   with(options: RequestOptions): Api {
-    return new Api(this.transport, this.settings, { ...this.defaults, ...options }, this.payloads);
+    return new Api(this.transport, this.settings, { ...this.defaults, ...options });
   }
 
   /** Returns the same routes without shared timers or promises, which workerd ties to a request. */
   fork(): Api {
-    return new Api(this.transport.fork(), this.settings, this.defaults, this.payloads);
+    return new Api(this.transport.fork(), this.settings, this.defaults);
   }
 
   /** Returns the routes whose requests carry the span that is active now, if there is one. */
@@ -132,29 +127,13 @@ export class Api {
   }
 
   /** Returns the decoder of each column of a table. */
-  async columns(table: string, inPayload: boolean): Promise<Decoders> {
-    return this.decoders(await this.schema(table), inPayload);
+  async columns(table: string): Promise<Decoders> {
+    return this.decoders(await this.schema(table), false);
   }
 
   decoders(schema: readonly Column[], inPayload: boolean): Decoders {
     const { vectors } = this.settings;
     return new Map(schema.map((each) => [each.name, decoder(each, vectors, inPayload)]));
-  }
-
-  /** Returns the decoders for a message without types, or none if its table is hidden. */
-  async payloadColumns(table: string, names: string[]): Promise<Decoders> {
-    const known = this.payloads.get(table);
-    if (known && now() < known.until && names.every((name) => known.decoders.has(name))) {
-      return known.decoders;
-    }
-    try {
-      const decoders = await this.columns(table, true);
-      this.payloads.set(table, { until: now() + COLUMNS_KEPT_SECONDS, decoders });
-      return decoders;
-    } catch (error) {
-      if (error instanceof NotFound || error instanceof PermissionDenied) return new Map();
-      throw error;
-    }
   }
 
   #filePath(table: string, file: FileCell, user: string | undefined): string {

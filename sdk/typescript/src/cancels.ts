@@ -9,7 +9,7 @@ import { after, backoff, now, pause } from "./waiting.js";
 /** Handlers that end sooner cause no request. It is also the least time from poll to poll. */
 const SHORT_SECONDS = 0.2;
 const POLL_SECONDS = 5;
-/** The pause after an error that is not transient, such as that of an older node. */
+/** The pause after an error that is not transient, such as a missing right. */
 const REFUSED_SECONDS = 60;
 
 interface Row {

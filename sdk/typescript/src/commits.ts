@@ -17,7 +17,7 @@ const COMMIT_MAX_BYTES = 64 * 1024;
 const FRAME_BYTES = 256;
 /** The longest time for which an unfinished request holds back the next one. */
 const HOLD_SECONDS = 0.03;
-/** The responses of an older node, or of a proxy that does not pass the route on. */
+/** The responses of a proxy that does not pass the route on. */
 const UNSUPPORTED = [403, 404, 405];
 /** For this long after such a response, commits are sent singly. */
 const SINGLY_SECONDS = 60;

@@ -110,7 +110,7 @@ export async function* batches<R>(
           origin.isInMemory = data?.durable === false;
           changes.push(origin.isInMemory ? { kind, position, durable: false } : { kind, position });
         } else if (data) {
-          columns ??= await lasting.columns(name, false);
+          columns ??= await lasting.columns(name);
           const { key, more = false } = data;
           const row = decodeRow(data.row, columns) as R & Row;
           noteOrigin(row, origin);

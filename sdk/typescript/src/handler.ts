@@ -53,7 +53,7 @@ export async function handle<R>(
   outOfTime: AbortSignal,
 ): Promise<Writes> {
   const writes = new Writes();
-  const job = await abortable(Job.decode<R>(lease, writes, sender), outOfTime);
+  const job = Job.decode<R>(lease, writes, sender);
   const run = async (): Promise<void> => {
     try {
       const result = await lease.span.run(() => Job.run(job, handler));

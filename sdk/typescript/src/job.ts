@@ -142,7 +142,7 @@ export class Job<R = Row> {
   }
 
   /** Converts the cells of a message by the types that its row had when it was written. */
-  static async decode<R>(lease: Lease, writes: Writes, sender: Sender): Promise<Job<R>> {
+  static decode<R>(lease: Lease, writes: Writes, sender: Sender): Job<R> {
     const { payload } = lease.message;
     const fields = (typeof payload === "object" && !Array.isArray(payload) && payload) || {};
     const { _table: table, _deleted: deleted, ...cells } = fields as Row;
@@ -151,10 +151,7 @@ export class Job<R = Row> {
       return new Job(fields as R, undefined, lease, writes, sender);
     }
     const isDiff = deleted === undefined && "before" in cells && "after" in cells;
-    const names = Object.keys(isDiff ? (cells.after ?? cells.before ?? {}) : cells);
-    const columns = lease.columns
-      ? lease.api.decoders(lease.columns, true)
-      : await lease.api.payloadColumns(table, names);
+    const columns = lease.api.decoders(lease.columns ?? [], true);
     const side = (row: unknown): Row | null => (row ? decodeRow(row as Row, columns) : null);
     const row = isDiff ? { before: side(cells.before), after: side(cells.after) } : side(cells);
     return new Job(row as R, table, lease, writes, sender);

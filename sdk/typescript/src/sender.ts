@@ -94,9 +94,9 @@ export class Sender {
     try {
       this.#settle(parts, await lease.append<Appended>(writes));
     } catch (error) {
-      // An older node lacks the route. With SQL, any other error reaches the answers it concerns.
-      const isOlder = error instanceof DuetError && !error.retryable && !error.maybeApplied;
-      if (!lease.signal.aborted) for (const { answer } of parts) answer.useSql(isOlder);
+      // A proxy may refuse the route. With SQL, any other error reaches the answers it concerns.
+      const isRefused = error instanceof DuetError && !error.retryable && !error.maybeApplied;
+      if (!lease.signal.aborted) for (const { answer } of parts) answer.useSql(isRefused);
     }
   }
 

@@ -40,15 +40,13 @@ export interface ResultBody {
   row_count: number;
   receipt?: { index: number };
   notices?: string[];
-  /** Older nodes have only the tag instead of the next two fields. */
-  tag?: string;
   rolled_back?: boolean;
   result_lost?: boolean;
 }
 
 /** Decodes the result of one statement. */
 export function result<R>(body: ResultBody | undefined, vectors: Vectors): Result<R> {
-  if (body?.result_lost || body?.tag === "DONE") {
+  if (body?.result_lost) {
     const message = "the write was committed, but its result was lost; do not repeat it";
     throw new DuetError(message, "RESULT_LOST", { maybeApplied: true });
   }

@@ -128,7 +128,7 @@ export class Streams {
       const stream = await this.transport.open({
         ...connection.request(),
         ...LASTING,
-        // The refusal of a shared stream leads to single ones, which an older node needs.
+        // If a proxy refuses a shared stream, the subscriptions continue on single ones.
         isPoll: list.length === 1,
         repeat: "evenIfLate",
         timeoutSeconds: 10,
@@ -160,7 +160,7 @@ export class Streams {
     if (connection.list.length === 1 || concernsAll || !(error instanceof DuetError)) {
       return members.forEach((each) => each.fail(error));
     }
-    // An older node has no shared streams, or one malformed query has spoiled the request.
+    // A proxy has refused the route, or one malformed query has spoiled the request.
     this.#apartUntil = now() + Math.min(2 ** this.#refusals++, APART_MAX_SECONDS);
     for (const each of members) this.#enqueue(each);
   }

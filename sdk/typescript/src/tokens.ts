@@ -165,7 +165,7 @@ export class Answer {
     return true;
   }
 
-  /** Writes all rows with FENCE and INSERT from now on, which any table and node accepts. */
+  /** Writes all rows with FENCE and INSERT from now on, which any table accepts. */
   useSql(isOrdinary: boolean): void {
     this.#isOrdinary = isOrdinary && this.#mostSent === 0;
     [this.#usesSql, this.sent] = [true, 0];

@@ -81,7 +81,7 @@ export async function transactOnce<T>(api: Api, work: (send: Send) => Promise<T>
     throw error;
   }
   const [commit] = await ending.sql({ sql: "COMMIT" });
-  if (!commit?.rolled_back && commit?.tag !== "ROLLBACK") return value;
+  if (!commit?.rolled_back) return value;
   const message = "the transaction was rolled back, because one of its statements has failed";
   throw new DuetError(message, "ROLLED_BACK");
 }

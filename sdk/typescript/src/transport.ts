@@ -35,7 +35,7 @@ const TIMEOUT_MAX_SECONDS = 600;
 const UPLOAD_BYTES_PER_SECOND = 32_768;
 /** The silence after which a node is probed. An idle stream has a comment every 1.5 s. */
 const QUIET_SECONDS = { request: 1, stream: 2 };
-/** The silence that ends a stream without a probe. Older nodes send a comment every 10 s. */
+/** The silence that ends a stream without a probe. */
 const STREAM_SILENCE_SECONDS = 25;
 
 /** A node itself refuses a URL or headers that are too long with these statuses, and no body. */

@@ -205,7 +205,7 @@ function decode(type: string, cell: unknown): unknown {
   try {
     return parse && typeof cell === "string" ? parse(cell) : cell;
   } catch {
-    // The column had another type when the message was written.
+    // The type of the column has changed since the node has sent a live row.
     return cell;
   }
 }

@@ -192,7 +192,7 @@ describe("workers", { timeout: 60_000 }, () => {
     assert.deepEqual((await run(handler, respond)).requests, [["0:a"], ["0:b"]]);
   });
 
-  test("an ordinary table, an older node and lasting errors get SQL", async () => {
+  test("an ordinary table, a refused route and lasting errors get SQL", async () => {
     const responses = [
       () => ({ epoch: "1", durable: [0] }),
       () => new Response("", { status: 404 }),

@@ -2,8 +2,7 @@
 
 import asyncio
 import secrets
-import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -11,7 +10,6 @@ from urllib.parse import quote, urlencode
 from weakref import WeakValueDictionary
 
 from ._credentials import Bearer
-from ._errors import NotFound, PermissionDenied
 from ._json import dumps
 from ._request import Request
 from ._sql import Result, Statement, qualified, statement
@@ -19,8 +17,6 @@ from ._transport import Transport
 from ._values import Decoder, File, Upload, Vectors, decoder, labelled
 
 _SQL = "/v1/api/sql"
-# For this long, a worker of an older node does not notice that a column has another type.
-_COLUMNS_KEPT_SECONDS = 10
 
 
 def new_key() -> dict[str, str]:
@@ -45,7 +41,6 @@ class Api:
         self.transport = transport
         self.vectors = vectors
         self._namespace = namespace
-        self._columns: dict[str, tuple[float, dict[str, Decoder]]] = {}
         self._lookups = WeakValueDictionary[tuple[str, Bearer | None, object], _Lookup]()
 
     def name(self, name: str) -> str:
@@ -121,35 +116,21 @@ class Api:
             lookup.begun += 1
             lookup.in_flight = asyncio.Event()
             try:
-                lookup.columns = await self._read_columns(table, bearer=bearer)
+                lookup.columns = await self._read_columns(table, bearer)
                 lookup.answered = lookup.begun
             finally:
                 lookup.in_flight.set()
                 lookup.in_flight = None
         return lookup.columns
 
-    async def _read_columns(
-        self, table: str, *, in_payload: bool = False, bearer: Bearer | None = None
-    ) -> dict[str, Decoder]:
-        """Returns the decoder of each column of a table, for a stream or a worker."""
+    async def _read_columns(self, table: str, bearer: Bearer | None) -> dict[str, Decoder]:
         query = statement(f"SELECT * FROM {qualified(table)} LIMIT 0")
-        request = self.request(query, {}, is_background=True, is_poll=not in_payload, bearer=bearer)
+        request = self.request(query, {}, is_background=True, is_poll=True, bearer=bearer)
         schema = (await self.transport.json(request))["results"][0]["schema"]
-        return self.decoders(schema, in_payload=in_payload)
+        return self.decoders(schema, in_payload=False)
 
     def decoders(self, schema: list[dict[str, Any]], *, in_payload: bool) -> dict[str, Decoder]:
         return {each["name"]: decoder(each, self.vectors, in_payload=in_payload) for each in schema}
-
-    async def payload_columns(self, table: str, names: Iterable[str]) -> dict[str, Decoder]:
-        """Returns the decoders for a message without types, or none if its table is hidden."""
-        until, known = self._columns.get(table, (0.0, {}))
-        if time.monotonic() >= until or not known.keys() >= set(names):
-            try:
-                known = await self._read_columns(table, in_payload=True)
-            except (NotFound, PermissionDenied):
-                return {}
-            self._columns[table] = (time.monotonic() + _COLUMNS_KEPT_SECONDS, known)
-        return known
 
 
 def _part(part: str, file: Upload, opened: ExitStack) -> tuple[str | None, Any, str | None]:

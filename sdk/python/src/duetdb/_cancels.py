@@ -16,7 +16,7 @@ _SHORT_SECONDS = 0.2
 _POLL_SECONDS = 5
 # The least time from one poll to the next, because a node may be set not to wait.
 _PAUSE_SECONDS = 0.1
-# The pause after an error that no retry cures, as from a node of an earlier release.
+# The pause after an error that no retry cures, such as a missing right.
 _REFUSED_SECONDS = 60
 
 

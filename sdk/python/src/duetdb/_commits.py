@@ -28,7 +28,7 @@ _ENTRY_BYTES = 256
 _COMMIT_BYTES = 64 * 1024
 # The longest time for which an unfinished request holds later commits back.
 _HOLD_SECONDS = 0.03
-# Commits go singly for this long after an older node or a proxy has refused the route.
+# Commits go singly for this long after a proxy has refused the route.
 _REFUSED_SECONDS = 60
 _REFUSALS = (403, 404, 405)
 

@@ -60,7 +60,7 @@ class Message:
     parent: Parent | None = None
 
 
-async def decode(lease: Lease) -> Message:
+def decode(lease: Lease) -> Message:
     """Converts the cells of a message by the types that its row had when it was written."""
     message = lease.message
     payload = message["payload"]
@@ -70,11 +70,7 @@ async def decode(lease: Lease) -> Message:
     if table:
         is_diff = row.keys() == {"before", "after"}
         row.pop("_deleted", None)
-        if lease.columns is not None:
-            columns = lease.api.decoders(lease.columns, in_payload=True)
-        else:
-            names = (row["after"] or row["before"] or {}) if is_diff else row
-            columns = await lease.during_handler(lambda: lease.api.payload_columns(table, names))
+        columns = lease.api.decoders(lease.columns or [], in_payload=True)
         if is_diff:
             row = {side: cells and decode_row(cells, columns) for side, cells in row.items()}
         else:

@@ -20,7 +20,7 @@ from ._values import Row, decode_row
 
 Kind = Literal["row", "ready", "insert", "update", "delete", "reset"]
 
-# A node sends a comment at least every 10 s.
+# The silence that ends a stream without a probe.
 _SILENCE_SECONDS = 25.0
 
 

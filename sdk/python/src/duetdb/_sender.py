@@ -118,7 +118,7 @@ class Sender:
                 if is_transient(error):
                     writer.refuse(error)
                 else:
-                    # An older node lacks the route. With any other cause, each answer gets its own
+                    # A proxy may refuse the route. With any other cause, each answer gets its own
                     # error from its own request.
                     writer.fall_back()
             return

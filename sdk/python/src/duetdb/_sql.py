@@ -44,8 +44,7 @@ class Result(list[Row]):
     """
 
     def __init__(self, body: Mapping[str, Any], vectors: Vectors = "strings") -> None:
-        # Older nodes have only the tag.
-        if body.get("result_lost") or body.get("tag") == "DONE":
+        if body.get("result_lost"):
             message = "the write was committed, but its result was lost; do not repeat it"
             raise Error(message, "RESULT_LOST", maybe_applied=True)
         schema = body.get("schema", [])

@@ -42,8 +42,7 @@ class AsyncTransaction:
             if self._is_background:
                 commit.timeout = commit.retry_for = _JOB_COMMIT_SECONDS
             [result] = await self._send(commit)
-            # Older nodes have only the tag.
-            if not result.get("rolled_back") and result.get("tag") != "ROLLBACK":
+            if not result.get("rolled_back"):
                 return
         else:
             rollback = self._api.request(statement("ROLLBACK"), headers, repeat="if_not_sent")

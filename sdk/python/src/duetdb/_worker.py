@@ -281,7 +281,7 @@ class AsyncWorker:
         """Returns what the handler raises. A task that raised SystemExit would end the loop."""
         timer = None
         try:
-            job = AsyncJob(await decode(lease), lease, sender)
+            job = AsyncJob(decode(lease), lease, sender)
             if self._timeout_seconds < math.inf:
                 loop = asyncio.get_running_loop()
                 timer = loop.call_later(self._timeout_seconds, overdue.set_result, None)

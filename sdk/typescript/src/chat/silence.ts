@@ -4,7 +4,7 @@ import type { Sighting } from "./watch.js";
 
 /** The time between two polls is a tenth of the silence, up to this. */
 const POLL_MAX_SECONDS = 5;
-/** The time after a refused poll. The group may still be created, or the node upgraded. */
+/** The time after a refused poll. The group may still be created. */
 const REFUSED_SECONDS = 30;
 
 /** The time since the last token or change of a row. */

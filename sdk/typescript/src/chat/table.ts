@@ -112,7 +112,7 @@ export class ChatTable {
     return [questions, answers];
   }
 
-  /** Returns the jobs of the chat, or nothing if the topic, its groups or the node refuse that. */
+  /** Returns the jobs of the chat, or nothing if the topic or its groups refuse that. */
   async jobs(): Promise<JobStatus[] | undefined> {
     try {
       return await this.client.jobs(this.#topic, this.chatId, await this.#ownJobs());
@@ -285,11 +285,11 @@ export class ChatTable {
     const hasOptedIn = this.hasMessages || this.tables.topic !== undefined;
     const options = hasOptedIn ? await this.#ownJobs() : {};
     try {
-      // A higher role needs no `user_signals`, so an older schema would not refuse its cancel.
+      // A higher role needs no `user_signals`, so no group would refuse its cancel.
       if (!hasOptedIn && (await this.#role()) !== "user") return undefined;
       return await this.client.cancel(this.#topic, this.chatId, options);
     } catch (error) {
-      // The default topic may be missing or closed to users, or the node may lack CANCEL.
+      // The default topic may be missing or closed to users.
       if (isRefusal(error) && this.tables.topic === undefined) return undefined;
       throw error;
     }

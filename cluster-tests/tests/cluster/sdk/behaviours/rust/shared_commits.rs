@@ -159,7 +159,7 @@ async fn commits_whose_shared_response_is_lost_apply_once() {
 }
 
 #[tokio::test]
-async fn commits_go_singly_to_an_older_node() {
+async fn commits_go_singly_if_a_proxy_refuses_the_route() {
     let (app, proxy) = app_behind(Shared::NotFound).await;
     app.ask(&IDS).await;
     assert_eq!(reply_twice(&proxy).await, IDS.len());

@@ -48,8 +48,7 @@ ALTER TABLE chat.members ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE 
 ALTER TABLE chat.posts ADD FOREIGN KEY (room) REFERENCES chat.rooms ON DELETE CASCADE;
 
 -- The parts of the answers that are being written. Only the worker writes them.
--- They stay in memory. These five statements also replace an earlier table.
-DROP TABLE IF EXISTS chat.post_tokens;
+-- They stay in memory.
 CREATE TABLE chat.post_tokens (
   room TEXT, question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (room, question, attempt, n)
 ) WITH (TTL_SECONDS = 300, durable = false);

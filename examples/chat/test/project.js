@@ -23,7 +23,7 @@ export const WORKERS = {
   Python: [DUET_TEST_PYTHON, "-B", "-m", "agent.worker"],
 };
 
-export function sqlOf(name) {
+function sqlOf(name) {
   return readFileSync(path(`${name}.sql`), "utf8").split("\n-- The rest is for rooms.sql.")[0];
 }
 

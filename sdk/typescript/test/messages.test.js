@@ -1,7 +1,6 @@
 // Whole messages of the AI SDK, with a worker that has its own loop.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { Chat } from "@ai-sdk/react";
@@ -22,6 +21,11 @@ const REPLY = `
   INSERT INTO messages (id, chat_id, author, reply_to, body, ui_message)
   SELECT id || '-answer', chat_id, 'agent', id, $2, $3::json FROM messages WHERE id = $1
   ON CONFLICT (id) DO UPDATE SET body = excluded.body, ui_message = excluded.ui_message`;
+const TOKENS_ANEW = `
+  DROP TABLE tokens;
+  CREATE STREAM TABLE tokens (
+    question TEXT, attempt TEXT, n INT, text TEXT, chunks TEXT, PRIMARY KEY (question, attempt, n)
+  ) WITH (TTL_SECONDS = 300, durable = false)`;
 
 /** Returns the object behind `useChat`, as a page that has just loaded would have it. */
 async function load(db, tables = TABLES) {
@@ -207,7 +211,7 @@ test("an attachment without a part outlives a regeneration and an edit", async (
 });
 
 test("an approval outlives its tokens, and its tool writes once despite a failure", async (t) => {
-  const { root, alice, ns } = await setUp(0, { policies: true });
+  const { root, alice } = await setUp(0, { policies: true });
   const [fail, finish] = [gate(), gate()];
   let runs = 0;
   agent(t, root, { hold: () => (++runs === 1 ? fail.then(() => assert.fail()) : finish) });
@@ -215,12 +219,7 @@ test("an approval outlives its tokens, and its tool writes once despite a failur
   await first.sendMessage({ text: "do" });
   assert.deepEqual([first.status, outline(first)], ["ready", WAITING]);
 
-  // The upgrade of the schema removes the tokens, and keeps the rest.
-  const schema = readFileSync(
-    new URL("../../../examples/chat/upgrade.sql", import.meta.url),
-    "utf8",
-  );
-  await root.sql(schema.replace(/\bchat\b/g, ns));
+  await root.sql(TOKENS_ANEW);
   const [{ chat }, { chat: late }] = [await load(alice), await load(alice)];
   await chat.resumeStream();
   assert.deepEqual([chat.status, outline(chat)], ["ready", WAITING]);
@@ -379,7 +378,7 @@ test("a stop frees a chat whose rows were deleted during an approval", async (t)
   assert.deepEqual([await ask(transport, "Hi"), await todos(alice)], ["Hello", []]);
 });
 
-test("with an older schema, only the role user cancels", async () => {
+test("without ui_message, only the role user cancels", async () => {
   const { root, alice } = await setUp();
   await root.sql(`
     CREATE SHARED TABLE old (

@@ -42,7 +42,6 @@ const PATIENCE_MAX_SECONDS = 60;
 
 /** A renewal lasts until it has a result, or until no request waits for it. */
 export class Renewal {
-  isOver = false;
   readonly #end = new AbortController();
   readonly #result: Promise<User>;
   #start = (): void => undefined;
@@ -61,6 +60,10 @@ export class Renewal {
     this.#start();
   }
 
+  get isOver(): boolean {
+    return this.#end.signal.aborted;
+  }
+
   async wait({ signal, isBackground }: Waiter): Promise<User> {
     const timer = isBackground && this.mayHang ? setInterval(this.#insist, 250) : undefined;
     this.#waiters += 1;
@@ -71,9 +74,7 @@ export class Renewal {
       throw withOutcome(error, false);
     } finally {
       clearInterval(timer);
-      this.isOver = --this.#waiters === 0;
-      // Abort only what may still run. In older workerd, only the first request can abort.
-      if (this.isOver && (this.mayHang || signal?.aborted)) this.#end.abort();
+      if (--this.#waiters === 0) this.#end.abort();
     }
   }
 

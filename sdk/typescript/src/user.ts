@@ -1,7 +1,6 @@
 // The user as whom a client acts, for as long as its tokens name the same one.
 
 import { AuthenticationError } from "./errors.js";
-import { LastingSignal } from "./waiting.js";
 
 /** What is known about the user of a token. Both fields are missing if nodes refuse the token. */
 export interface Identity {
@@ -13,9 +12,10 @@ export interface Identity {
 
 /** Calls and subscriptions hold their user, so that they never continue as another one. */
 export class User {
-  #trust = new LastingSignal();
+  readonly #end = new AbortController();
+  #trust = new AbortController();
   /** Aborted with an AuthenticationError when the user is no longer the one who is signed in. */
-  readonly signal = new LastingSignal();
+  readonly signal = this.#end.signal;
   /** False if the next request needs a new token. */
   hasToken = true;
 
@@ -25,8 +25,8 @@ export class User {
   ) {}
 
   /** Aborted when it becomes unknown whether the user is still signed in. */
-  get trust(): LastingSignal {
-    return this.#trust;
+  get trust(): AbortSignal {
+    return this.#trust.signal;
   }
 
   /** Returns true if a token is this user's, or if this user has never had a valid one. */
@@ -40,13 +40,13 @@ export class User {
   suspend(): void {
     if (!this.hasToken) return;
     const trust = this.#trust;
-    [this.hasToken, this.#trust] = [false, new LastingSignal()];
+    [this.hasToken, this.#trust] = [false, new AbortController()];
     trust.abort();
   }
 
   end(): void {
     const message = "the user has signed out, or another user has signed in";
-    this.signal.abort(new AuthenticationError(message, "INVALID_CREDENTIALS"));
+    this.#end.abort(new AuthenticationError(message, "INVALID_CREDENTIALS"));
   }
 }
 

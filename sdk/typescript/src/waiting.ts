@@ -3,37 +3,21 @@
 /** `setTimeout` fires at once if its delay has more than 31 bits. */
 const TIMER_MAX_SECONDS = 2_000_000;
 
-/** An abort signal that can outlive a request. Older versions of workerd tie AbortSignal to one. */
-export class LastingSignal {
-  aborted = false;
-  reason: Error | undefined;
-
-  abort(reason = new Error("aborted")): void {
-    if (this.aborted) return;
-    [this.aborted, this.reason] = [true, reason];
-    listeners.get(this)?.forEach((each) => each());
-  }
-
-  throwIfAborted(): void {
-    if (this.reason) throw this.reason;
-  }
-}
-
 /** Each signal gets one listener, because Node.js warns of a leak if it has more than ten. */
-const listeners = new WeakMap<AbortSignal | LastingSignal, Set<() => void>>();
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** Calls `listener` once the signal is aborted, unless the returned function was called before. */
 export function onAbort(
-  signal: AbortSignal | LastingSignal | undefined,
+  signal: AbortSignal | undefined,
   listener: (reason: unknown) => void,
 ): () => void {
   if (signal?.aborted) listener(signal.reason);
   if (!signal || signal.aborted) return () => undefined;
   const all = listeners.get(signal) ?? new Set();
-  if (!listeners.has(signal) && !(signal instanceof LastingSignal)) {
+  if (!listeners.has(signal)) {
+    listeners.set(signal, all);
     signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
   }
-  listeners.set(signal, all);
   const call = (): void => listener(signal.reason);
   all.add(call);
   return () => void all.delete(call);

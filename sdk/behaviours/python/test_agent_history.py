@@ -132,7 +132,6 @@ def test_an_agent_shortens_large_parts_before_it_drops_messages(alice, run):
         seen.extend([ctx.messages[0].parts[0].content, ctx.prompt])
 
     run(chat_agent(agent, tables=TABLES, history_characters=20_000))
-    # Programs of b694e21f rely on lists.
     assert seen == [["I am Ada."], ["Who?"]]
     assert ("I am Ada." in mock.sent, len(mock.sent) < 21_000) == (True, True)
     assert mock.sent.count(" (222500 more characters are left out.)") == 3

@@ -162,13 +162,14 @@ def test_unknown_options_are_refused(root, alice):
         job.write(REPLY, ["checked"])
 
     for client in [Client, AsyncClient]:
-        refuses(client, timeout="1", retry_for=math.nan, vectors="floats", token=1, namespace=1)
+        refuses(client, timeout="1", retry_for=math.nan, vectors="floats", token=1, ssl=False)
+        refuses(client, namespace=1)
     refuses(root.sql, "SELECT 1", as_user=True, timeout=-1, idempotency_key=1)
-    refuses(root.batch, [], idempotency_key=1)
+    refuses(root.batch, [], idempotency_key=b"1")
     refuses(root.download, "messages", None, as_user=1)
     refuses(root.file_url, "messages", None, as_user=1)
-    refuses(root.follow, "messages", after=1, last=1.5)
-    refuses(root.live, "messages", where=["id"], columns=1)
+    refuses(root.follow, "messages", after=1, last="1", columns="id")
+    refuses(root.live, "messages", where=["id"], columns=1, last=1.5)
     with root.transaction() as tx:
         refuses(tx.sql, "SELECT 1", as_user=False)
     create = (root.worker, "questions", "agent", answer)
@@ -176,7 +177,7 @@ def test_unknown_options_are_refused(root, alice):
     refuses(*create, concurrency=0, grace_seconds="1", timeout_seconds=math.nan)
     worker = root.worker("questions", "agent", answer)
     refuses(worker.run)
-    refuses(worker.run_until_idle, signals="no")
+    refuses(worker.run_until_idle, signals=0)
     alice.sql(ASK, ["a"])
     worker.run_until_idle()
     assert answers(alice) == ["checked"]

@@ -170,7 +170,7 @@ test("a_question_reads_no_history", async (t) => {
     stops += 1;
   });
 
-  // A table of an earlier release has fewer indexes and columns.
+  // A table can have fewer indexes and columns.
   const old = await setUp(0, { policies: true });
   const sql = "SELECT indexname FROM pg_indexes WHERE schemaname = $1 AND indexdef LIKE $2";
   const { rows } = await old.root.sql(sql, [old.ns, "%reply_to%"]);

@@ -145,22 +145,12 @@ describe("handlers", { concurrency: 3 }, () => {
         (options) => root.worker("questions", "agent", () => {}).run(options),
         (options) => root.worker("questions", "agent", () => {}).runUntilIdle(options),
       ];
-      await refuses(calls, [{ as_user: "bob" }, "bob", { timeoutSeconds: "soon" }]);
-      await refuses([write], [{ asUser: 0 }, { files: { f: "" } }]);
+      await refuses(calls, [{ as_user: "bob" }, "bob", { timeoutSeconds: "30" }]);
+      await refuses([write], [{ asUser: 0 }, { files: { f: "" } }, { files: false }]);
+      const sql = (options) => root.sql("SELECT 1", [], options);
+      await refuses([sql], [{ idempotencyKey: 7 }, { timeoutSeconds: 30n }]);
     });
     assert.deepEqual([errors, await answers(alice)], [[], []]);
-
-    // Programs take values from the environment and from rows, and write `condition && value`.
-    for (const idempotencyKey of [7n, 7, "7"]) {
-      await alice.sql(REPLY, ["once"], { idempotencyKey, timeoutSeconds: "30", files: false });
-    }
-    await drain(root, () => {}, { concurrency: "2", graceSeconds: "10" });
-    const changes = alice.follow("messages", { last: 0n, where: false });
-    assert.deepEqual(
-      [(await changes.next()).value.kind, await answers(alice)],
-      ["ready", ["once"]],
-    );
-    await changes.return();
   });
 
   test("a_job_writes_files", async () => {

@@ -13,7 +13,6 @@ import {
   FILES,
   FLAG,
   FUNCTION,
-  KEY,
   NUMBER,
   OBJECT,
   RECORD,
@@ -98,7 +97,7 @@ const CLIENT = {
   ...TIMES,
   vectors: VECTORS,
 };
-const BATCH = { idempotencyKey: KEY, timeoutSeconds: NUMBER, signal: SIGNAL };
+const BATCH = { idempotencyKey: TEXT, timeoutSeconds: NUMBER, signal: SIGNAL };
 const REQUEST = { body: OBJECT, headers: RECORD, anonymous: FLAG, ...TIMES, signal: SIGNAL };
 
 function urls(url: string | readonly string[]): string[] {
@@ -313,7 +312,9 @@ export class Client {
     further: Params = [],
   ): Promise<Row[]> {
     const { user } = checked(options, { user: USER });
-    if (!KEY.test(KEY.convert?.(key))) throw new TypeError("the key must be a string or a number");
+    if (typeof key !== "string" && typeof key !== "bigint" && !Number.isFinite(key)) {
+      throw new TypeError("the key must be a string or a number");
+    }
     const params = [String(key), ...further];
     if (user !== undefined) rest += ` FOR USER $${params.push(user)}`;
     const sql = `${verb} ${qualified(this.#api.name(topic))} KEY $1${rest}`;

@@ -1,7 +1,6 @@
 // Describes whatever a program has thrown.
 
 import { typeName } from "./options.js";
-import { repaired } from "./values.js";
 
 /** The server keeps 4 KiB of an error. */
 const TEXT_BYTES = 4096;
@@ -43,7 +42,7 @@ export function describe(thrown: unknown): string {
 
 /** Returns the start of a text, without halves of characters and without NUL. */
 export function cut(whole: string, bytes: number): string {
-  const clean = repaired(whole.slice(0, bytes)).replaceAll("\0", "\ufffd");
+  const clean = whole.slice(0, bytes).toWellFormed().replaceAll("\0", "\ufffd");
   return clean.slice(0, new TextEncoder().encodeInto(clean, new Uint8Array(bytes)).read);
 }
 

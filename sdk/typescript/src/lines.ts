@@ -1,7 +1,7 @@
 // The column `chunks` of tokens. The rows of an attempt together have one chunk in each line.
 
 import { BEGIN, DELTAS, EMPTY, MessageBuilder, type ChatMessage, type Part } from "./parts.js";
-import { json, repaired } from "./values.js";
+import { json } from "./values.js";
 
 /** Collects the chunks of one call of `job.stream`. */
 export class LineWriter {
@@ -20,7 +20,7 @@ export class LineWriter {
   /** The message so far. Half a character, which no column accepts, is replaced. */
   get message(): ChatMessage {
     const repair = (_: string, value: unknown): unknown =>
-      typeof value === "string" ? repaired(value) : value;
+      typeof value === "string" ? value.toWellFormed() : value;
     return JSON.parse(JSON.stringify(this.#builder.message), repair) as ChatMessage;
   }
 

@@ -4,9 +4,7 @@
 export interface Kind {
   description: string;
   test: (value: unknown) => boolean;
-  /** Turns another spelling of a value into the one that `test` accepts. */
-  convert?: (value: unknown) => unknown;
-  /** True if `null` and an unfit `false` are errors. Otherwise they select the default. */
+  /** True if `null` is an error. Otherwise it selects the default. */
   refusesNull?: boolean;
   /** True if `undefined` is an error when the key is present. Otherwise it selects the default. */
   refusesUndefined?: boolean;
@@ -17,14 +15,8 @@ export function typeName(value: unknown): string {
   return Object.prototype.toString.call(value).slice(8, -1);
 }
 
-function kind(description: string, test: Kind["test"], convert?: Kind["convert"]): Kind {
-  return { description, test, convert };
-}
-
-/** A number from an environment variable is a string, and one from a row can be a bigint. */
-function toNumber(value: unknown): unknown {
-  const isSpelled = typeof value === "bigint" || (typeof value === "string" && value.trim());
-  return isSpelled ? Number(value) : value;
+function kind(description: string, test: Kind["test"]): Kind {
+  return { description, test };
 }
 
 /** Returns the kind that has the values of both. */
@@ -35,15 +27,8 @@ export function either(first: Kind, second: Kind): Kind {
 
 export const TEXT = kind("a string", (value) => typeof value === "string");
 export const FLAG = kind("true or false", (value) => typeof value === "boolean");
-export const KEY = kind("a string", TEXT.test, (id) =>
-  typeof id === "bigint" || Number.isFinite(id) ? String(id) : id,
-);
-export const NUMBER = kind("a number", (n) => typeof n === "number" && !isNaN(n), toNumber);
-export const COUNT = kind(
-  "a whole number",
-  (n) => Number.isSafeInteger(n) && (n as number) >= 0,
-  toNumber,
-);
+export const NUMBER = kind("a number", (n) => typeof n === "number" && !isNaN(n));
+export const COUNT = kind("a whole number", (n) => Number.isSafeInteger(n) && (n as number) >= 0);
 export const FUNCTION = kind("a function", (value) => typeof value === "function");
 export const OBJECT = kind("an object", (value) => typeof value === "object");
 export const RECORD = kind("a plain object", (value) => typeName(value) === "Object");
@@ -85,16 +70,14 @@ export function checked<T extends object>(options: T, kinds: Record<keyof T, Kin
   }
   const copy = {} as T;
   for (const name of names) {
-    const { description, test, convert, refusesNull, refusesUndefined } = kinds[name];
-    const value = convert ? convert(options[name]) : options[name];
+    const { description, test, refusesNull, refusesUndefined } = kinds[name];
+    const value = options[name];
     if (value === undefined && refusesUndefined && name in options) {
       throw new TypeError(`the option ${name} is undefined; pass a name, or leave the option out`);
     }
-    // `false` is the result of `condition && value`.
-    const isUnset = value === null || (value === false && !test(value));
-    if (value === undefined || (isUnset && !refusesNull)) continue;
+    if (value === undefined || (value === null && !refusesNull)) continue;
     if (!test(value)) throw new TypeError(`the option ${name} must be ${description}`);
-    copy[name] = value as T[typeof name];
+    copy[name] = value;
   }
   return copy;
 }

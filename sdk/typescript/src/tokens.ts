@@ -7,7 +7,7 @@ import { interrupted, isChunk, type ChatMessage, type Part } from "./parts.js";
 import { PAUSE_SECONDS, type Sender } from "./sender.js";
 import { identifier, qualified, statement } from "./sql.js";
 import type { Start } from "./transcript.js";
-import { encode, repaired, type Row } from "./values.js";
+import { encode, type Row } from "./values.js";
 import { abortable, now, pause } from "./waiting.js";
 
 /** The most characters in a cell, which is far below the limit of a row. */
@@ -117,7 +117,7 @@ export class Answer {
       });
     };
     await abortable(abortable(read(), failed), lost);
-    if (!this.#lines) return repaired(this.whole);
+    if (!this.#lines) return this.whole.toWellFormed();
     return this.lease.interrupted.aborted ? interrupted(this.#lines.message) : this.#lines.message;
   }
 
@@ -238,7 +238,7 @@ export class Answer {
       const cell = firstCell(lines);
       lines = lines.slice(cell.length);
       this.#text = this.#text.slice(next.length);
-      const [n, text] = [this.target.numbers.next++, repaired(next)];
+      const [n, text] = [this.target.numbers.next++, next.toWellFormed()];
       const chunks = this.#lines ? [cell] : [];
       const cells = [question, this.target.attempt, n, text, ...further, ...chunks];
       const bytes = this.#rowBytes + (text.length + cell.length) * CHARACTER_BYTES;

@@ -28,18 +28,10 @@ export interface Column {
   flags?: string[];
 }
 
-/** Matches half of a surrogate pair. Older browsers lack `isWellFormed` and `toWellFormed`. */
-const HALF = /\p{Surrogate}/gu;
-
-/** Returns a text with U+FFFD in the place of each unpaired surrogate. */
-export function repaired(text: string): string {
-  return text.replace(HALF, "\ufffd");
-}
-
 /** Returns a text that UTF-8 can encode, and throws a TypeError for any other. */
 export function wellFormed(text: string, subject = "a parameter"): string {
-  const at = text.search(HALF);
-  if (at < 0) return text;
+  if (text.isWellFormed()) return text;
+  const at = text.search(/\p{Surrogate}/u);
   throw new TypeError(
     `${subject} has half of a surrogate pair at index ${at}, ` +
       "as when an emoji is cut in two; cut between characters, or call toWellFormed()",

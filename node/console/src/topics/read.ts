@@ -154,10 +154,9 @@ export function decoded(payload: string): string {
 
 /** Indents JSON, and keeps the digits of its numbers. Returns other texts as they are. */
 export function indented(text: string): string {
-  const { rawJSON } = JSON as { rawJSON?: (source: string) => unknown };
-  if (!rawJSON) return text;
-  const exact = (_: string, value: unknown, context?: { source?: string }): unknown =>
-    typeof value === "number" ? rawJSON(context?.source ?? String(value)) : value;
+  const { rawJSON } = JSON as JSON & { rawJSON: (source?: string) => unknown };
+  const exact = (_: string, value: unknown, context?: { source: string }): unknown =>
+    typeof value === "number" ? rawJSON(context?.source) : value;
   try {
     return JSON.stringify(JSON.parse(text, exact), null, 2);
   } catch {

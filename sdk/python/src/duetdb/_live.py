@@ -113,7 +113,7 @@ def _parameters(query: Query) -> dict[str, str]:
     if (where := query.get("where")) is not None:
         parameters["where"] = where if isinstance(where, str) else equalities(where)
     if (columns := query.get("columns")) is not None:
-        parameters["columns"] = columns if isinstance(columns, str) else ",".join(columns)
+        parameters["columns"] = ",".join(columns)
     if (last := query.get("last")) is not None:
         parameters["last"] = str(last)
     return parameters

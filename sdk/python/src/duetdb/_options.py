@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Mapping
 from numbers import Integral, Real
 from ssl import SSLContext
 from typing import Any, TypedDict, TypeVar
-from uuid import UUID
 
 T = TypeVar("T")
 
@@ -13,19 +12,19 @@ _TEXT: tuple[Any, str] = (str, "a str")
 _NUMBER: tuple[Any, str] = (Real, "a number")
 _TYPES: dict[str, tuple[Any, str]] = {
     "after": _TEXT,
-    "as_user": ((str, UUID), "the name of a user"),
+    "as_user": (str, "the name of a user"),
     "columns": (Iterable, "a list of names"),
     "concurrency": (Integral, "an int"),
     "files": (Mapping, "a dict of Upload"),
     "grace_seconds": _NUMBER,
-    "idempotency_key": ((str, bytes), "a str"),
-    "last": ((Integral, str), "an int"),
+    "idempotency_key": _TEXT,
+    "last": (Integral, "an int"),
     "lease_seconds": _NUMBER,
     "max_seconds": _NUMBER,
     "namespace": _TEXT,
     "password": _TEXT,
     "retry_for": _NUMBER,
-    "ssl": ((SSLContext, str, bool), "an SSLContext"),
+    "ssl": (SSLContext, "an SSLContext"),
     "stop_between_steps": (bool, "True or False"),
     "timeout": _NUMBER,
     "timeout_seconds": _NUMBER,
@@ -62,8 +61,9 @@ def check_values(**given: Any) -> None:
         if value is None:
             continue
         types, expected = _TYPES[name]
-        takes_bool = types is bool or name == "ssl"
-        if not isinstance(value, types) or (isinstance(value, bool) and not takes_bool):
+        # A bool is also an int, and a str is also an iterable.
+        is_misread = isinstance(value, str if types is Iterable else bool) and types is not bool
+        if not isinstance(value, types) or is_misread:
             raise TypeError(f"{name} must be {expected}, not {type(value).__name__}")
         if isinstance(value, Real) and value != value:
             raise ValueError(f"{name} must not be NaN")

@@ -18,7 +18,7 @@ def _stop_all(*_: object) -> None:
 @contextmanager
 def stop_at_signals(stop: Callable[[], None], enabled: bool) -> Iterator[None]:
     """Calls `stop` at each signal. Only the main thread can handle signals."""
-    if not isinstance(enabled, int | None):
+    if not isinstance(enabled, bool):
         raise TypeError(f"signals must be True or False, not {type(enabled).__name__}")
     if not enabled or threading.current_thread() is not threading.main_thread():
         yield

@@ -3,7 +3,7 @@
 import type { LanguageModelUsage, streamText, TextStreamPart, Tool, ToolSet } from "ai";
 
 import { defined, DELTAS, type Part, type Usage } from "../parts.js";
-import { json, repaired } from "../values.js";
+import { json } from "../values.js";
 import { after, onAbort } from "../waiting.js";
 import { modelFailure, showable } from "./failures.js";
 import { isJson, type RawInput } from "./inputs.js";
@@ -175,6 +175,6 @@ export class ModelCall {
 /** Replaces each half of a character in a value, because no column accepts one. */
 export function wellFormed(value: unknown, stringify = json): unknown {
   return JSON.parse(stringify(value ?? null), (_, each: unknown) =>
-    typeof each === "string" ? repaired(each) : each,
+    typeof each === "string" ? each.toWellFormed() : each,
   );
 }

@@ -3,7 +3,6 @@
 import { isA, tried } from "../failure.js";
 import type { Usage } from "../parts.js";
 import { byteLength } from "../results.js";
-import { repaired } from "../values.js";
 import { NOTE_MAX_BYTES } from "../writes.js";
 import type { Context } from "./options.js";
 
@@ -46,6 +45,6 @@ export function note({ job, tools }: Context, began: number, facts: Facts): void
 
 function short(name: string | undefined, most: number): string | undefined {
   if (name === undefined) return undefined;
-  const characters = [...repaired(name)];
+  const characters = [...name.toWellFormed()];
   return characters.slice(0, most).join("") + (characters.length > most ? "…" : "");
 }

@@ -9,7 +9,6 @@ import { NotFound } from "../errors.js";
 import { tried } from "../failure.js";
 import type { Job } from "../job.js";
 import { isRecord, type Part } from "../parts.js";
-import { repaired } from "../values.js";
 import { decodedText, MEDIA, mediaTypeOf } from "./bytes.js";
 
 /** The rest of a longer question is replaced by a note. */
@@ -53,7 +52,7 @@ export class Questions {
     for (const file of files.slice(0, FILES_MAX)) {
       const { name } = file;
       const shown =
-        typeof name === "string" ? repaired(name.slice(0, NAME_MAX_CHARACTERS)) : "file";
+        typeof name === "string" ? name.slice(0, NAME_MAX_CHARACTERS).toWellFormed() : "file";
       content.push((!hasFailed && (await this.#partOf(file, shown))) || unreadable(shown));
     }
     if (files.length > FILES_MAX) content.push(text("(You cannot read the further files.)"));
@@ -123,5 +122,5 @@ function inlineFile({ url, filename: name, mediaType }: Part): Attached {
 }
 
 function text(content: string): TextPart {
-  return { type: "text", text: repaired(content) };
+  return { type: "text", text: content.toWellFormed() };
 }

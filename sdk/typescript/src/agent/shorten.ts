@@ -3,7 +3,6 @@
 import type { ModelMessage, ToolResultPart } from "ai";
 
 import { isRecord } from "../parts.js";
-import { repaired } from "../values.js";
 import { unreadable } from "./questions.js";
 
 /** The input and the result of an earlier call are cut here, even if the history has room. */
@@ -17,7 +16,7 @@ type Output = ToolResultPart["output"];
 /** Returns the start of a long text, with a note. */
 export function cut(text: string, most: number): string {
   if (text.length <= most) return text;
-  return `${repaired(text.slice(0, most))} (${text.length - most} more characters are left out.)`;
+  return `${text.slice(0, most).toWellFormed()} (${text.length - most} more characters are left out.)`;
 }
 
 /** Returns the characters of messages, without their files. */

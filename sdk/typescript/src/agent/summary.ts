@@ -9,7 +9,6 @@ import { Job } from "../job.js";
 import type { Usage } from "../parts.js";
 import { readUntil } from "../source.js";
 import { qualified } from "../sql.js";
-import { repaired } from "../values.js";
 import { Decline, refusalOf } from "./failures.js";
 import { askerOf, earlierRows, EXCHANGE, toHistory, type History } from "./history.js";
 import { ModelCall, type Request } from "./model.js";
@@ -144,7 +143,7 @@ export async function summarize(context: Context, leaving: Leaving): Promise<Usa
     return undefined;
   }
   const most = Math.min(SUMMARY_MAX_CHARACTERS, Math.floor(options.historyCharacters / 4));
-  const body = cut(repaired(written.text).replaceAll("\0", "").trim(), most);
+  const body = cut(written.text.toWellFormed().replaceAll("\0", "").trim(), most);
   if (body && !job.cancelled) {
     const { since, through, marks } = leaving;
     const sql = `

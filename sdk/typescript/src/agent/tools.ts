@@ -6,7 +6,7 @@ import { DuetError, hasUnknownOutcome, Reject } from "../errors.js";
 import { describe, isA } from "../failure.js";
 import { Job } from "../job.js";
 import { approvalOf, defined, failed, type Part } from "../parts.js";
-import { jsonWithBytes, repaired } from "../values.js";
+import { jsonWithBytes } from "../values.js";
 import { Stopped, type StoredAnswer } from "./answer.js";
 import { causesOf, isVerdict } from "./failures.js";
 import { wellFormed } from "./model.js";
@@ -50,7 +50,7 @@ export async function runTool(
   call: ToolCall,
 ): Promise<void> {
   const part = answer.message.parts[call.at] as Part;
-  const name = `tool:${repaired(String(part.toolCallId).slice(0, ID_MAX_CHARACTERS))}`;
+  const name = `tool:${String(part.toolCallId).slice(0, ID_MAX_CHARACTERS).toWellFormed()}`;
   const tool = callOf(part).toolName;
   let [hasBegun, hasReturned, began] = [false, false, 0];
   try {
@@ -79,7 +79,7 @@ export async function runTool(
     lease.report(subject, error);
     const reason = isA(error, Error) ? String(error.message) : describe(error);
     const text = hasReturned ? `The tool has run, but nothing could be stored: ${reason}` : reason;
-    const shown = repaired(text.slice(0, ERROR_MAX_CHARACTERS)) || "The tool has failed.";
+    const shown = text.slice(0, ERROR_MAX_CHARACTERS).toWellFormed() || "The tool has failed.";
     // If a stopping worker returned the job here, the next one would call the tool again.
     lease.stopsBetweenSteps = false;
     await answer.step(name, () => {

@@ -17,7 +17,7 @@ import { isFinal, isQuestion, type MessageRow } from "./rows.js";
 import type { ChatTable, Question } from "./table.js";
 
 const ANSWER = "-answer";
-/** Marks the place of the attachment in `ui_message`. A page may add the file's SHA-256. */
+/** Marks the place of the attachment in `ui_message`. */
 const FILE = "duet-file:";
 /** The number of messages before a question in which missing parts are looked for. */
 const COMPLETED_MESSAGES = 20;
@@ -80,10 +80,6 @@ export function concluded(
   );
 }
 
-function urlOf(file: FileCell): string {
-  return FILE + file.sha256;
-}
-
 /** Returns the files that remain if each of `others` removes the last one with its URL. */
 function without(files: Part[], others: Part[]): Part[] {
   return others.reduce((rest, { url }) => {
@@ -125,9 +121,7 @@ export async function toQuestion(
   const isKept = stored !== null && (isUnchanged || isWanted);
   // The attachment may have no part, and a further file must not take its place then.
   const candidates = earlier && isKept ? without(files, messageWithFile(earlier).parts) : files;
-  const own =
-    files.find(({ url }) => stored && url === urlOf(stored)) ??
-    candidates.find(({ url }) => /^(data|blob):/.test(url as string));
+  const own = candidates.find(({ url }) => /^(data|blob):/.test(url as string));
   for (const { url } of files.filter((file) => file !== own)) {
     if (!hasMessages) {
       throw new TypeError(
@@ -142,7 +136,7 @@ export async function toQuestion(
   let file: Question["file"] = stored;
   if (!own) {
     if (!isKept) file = null;
-  } else if (!stored || !(isUnchanged || own.url === urlOf(stored))) {
+  } else if (!stored || !isUnchanged) {
     const { url, filename = "attachment", mediaType: type } = own as Record<string, string>;
     file = new File([await (await fetch(url as string)).blob()], filename, { type });
   }

@@ -16,20 +16,19 @@ import { build } from "esbuild";
 import { assertEqualsReload, load, outline, respond, startProvider, todos } from "./agents.js";
 import { ask, newSecret, PASSWORD, setUp, signed, TASKS, until, URLS } from "./support.js";
 
-const config = (flags) => `
+const config = (date) => `
   using Workerd = import "/workerd/workerd.capnp";
   const config :Workerd.Config = (
     services = [
       (name = "main", worker = (
         modules = [(name = "worker.js", esModule = embed "worker.js")],
         bindings = [(name = "settings", json = embed "settings.json")],
-        compatibilityDate = "2025-07-18",
-        compatibilityFlags = ${JSON.stringify(flags)})),
+        compatibilityDate = "${date}")),
       (name = "internet", network = (allow = ["local"]))],
     sockets = [(name = "http", address = "127.0.0.1:0", http = (), service = "main")]);`;
 
 /** Serves workerd-agent.js. `stop` returns all that it has printed. */
-async function startWorkerd(t, flags, settings) {
+async function startWorkerd(t, date, settings) {
   const cwd = mkdtempSync(join(tmpdir(), "duet-workerd-"));
   t.after(() => rmSync(cwd, { recursive: true }));
   await build({
@@ -39,7 +38,7 @@ async function startWorkerd(t, flags, settings) {
     conditions: ["workerd", "worker"],
     outfile: join(cwd, "worker.js"),
   });
-  writeFileSync(join(cwd, "config.capnp"), config(flags));
+  writeFileSync(join(cwd, "config.capnp"), config(date));
   writeFileSync(join(cwd, "settings.json"), JSON.stringify(settings));
   const binary = createRequire(import.meta.url)("workerd").default;
   const stdio = ["ignore", "pipe", "pipe", "pipe"];
@@ -51,14 +50,14 @@ async function startWorkerd(t, flags, settings) {
   return { url: `http://127.0.0.1:${JSON.parse(line).port}`, stop };
 }
 
-async function payAfterApproval(t, { flags, waitUntil }) {
+async function payAfterApproval(t, { date, waitUntil }) {
   const [{ root, ns, alice }, secret] = [await setUp(0, { policies: true }), newSecret()];
   const client = { user: `${ns}_agent`, password: PASSWORD, namespace: ns };
   await root.sql(`${TASKS}; CREATE USER ${client.user} WITH PASSWORD '${PASSWORD}' ROLE service`);
   const provider = await startProvider();
   t.after(provider.stop);
   const settings = { urls: URLS, client, modelUrl: provider.url, secret, waitUntil };
-  const { url, stop } = await startWorkerd(t, flags, settings);
+  const { url, stop } = await startWorkerd(t, date, settings);
 
   // These overlap before the first login, and find no job.
   const early = [1, 2, 3].map(() => fetch(`${url}/tasks`, signed(secret, `${ns}.tasks`)));
@@ -112,9 +111,10 @@ async function subscribeInRequests(root, url) {
   }
 }
 
+// Before 2026-08-04, nodejs_compat is off by default, so there is no AsyncLocalStorage.
 const VARIANTS = {
-  "with nodejs_compat": { flags: ["nodejs_compat"], waitUntil: false },
-  "with waitUntil": { flags: [], waitUntil: true },
+  "with nodejs_compat": { date: "2027-01-01", waitUntil: false },
+  "with waitUntil": { date: "2025-07-18", waitUntil: true },
 };
 
 for (const [name, variant] of Object.entries(VARIANTS)) {

@@ -119,12 +119,10 @@ fn plain(line: &str, lookup: Lookup<'_>) -> String {
 /// takes nothing and returns `$`.
 fn reference(text: &mut &str, lookup: Lookup<'_>) -> String {
     let all = *text;
-    let up_to = |is_end: fn(char) -> bool| all.split_at(all.find(is_end).unwrap_or(all.len()));
     let braced = all.strip_prefix('{').and_then(|rest| rest.split_once('}'));
-    let whole = up_to(|c| !c.is_alphanumeric() && c != '_');
-    // Files for earlier releases can rely on `$NAME_suffix`.
-    let short = up_to(|c| !c.is_alphanumeric());
-    for (name, after) in braced.into_iter().chain([whole, short]) {
+    let end = all.find(|c: char| !c.is_alphanumeric() && c != '_');
+    let whole = all.split_at(end.unwrap_or(all.len()));
+    for (name, after) in braced.into_iter().chain([whole]) {
         if let Some(value) = lookup(name) {
             *text = after;
             return value;
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_of_b694e21f_stay() {
+    fn quotes_escapes_and_variables_are_read() {
         assert_values(&[
             ("", ""),
             ("#none", ""),
@@ -173,7 +171,7 @@ mod tests {
             ("\"one\n# two\nB=3\"", "one\n# two\nB=3"),
             ("--key='one\ntwo'", "--key=one\ntwo"),
             ("$HOME/${A}b$A$NONE.${A_B}", "/home/aba.ab"),
-            ("$A_suffix", "a_suffix"),
+            ("$A_suffix ${A}_suffix", "$A_suffix a_suffix"),
             ("$A b", "a b"),
         ]);
         let read = read(" export  a.b = 1\nexport=2").unwrap();

@@ -6,6 +6,7 @@
 
 mod calls;
 mod family;
+mod leftovers;
 mod names;
 mod polling;
 mod race;
@@ -27,7 +28,7 @@ pub use self::calls::WaitError;
 use self::calls::{Calls, Handle, Kind, Reply, Stage, handler_ended};
 pub use self::race::{RaceMember, RaceWinner};
 pub use self::records::RESULT_MAX_BYTES;
-use self::records::{Commit, Record, Records, TIMED_OUT, WaitOptions};
+use self::records::{Commit, JOIN, Record, Records, TIMED_OUT, WaitOptions};
 use self::scheduler::Scheduler;
 use super::answer::Answer;
 use super::children::{Child, ChildFailed, ChildOutcome};
@@ -38,9 +39,6 @@ use crate::Error;
 use crate::lock::lock;
 use crate::send::Commits;
 use crate::trace::{Scope, Span};
-
-/// The name of the wait of a join.
-const JOIN: &str = "join";
 
 tokio::task_local! {
     /// The writes of the step whose future is being polled.
@@ -177,21 +175,20 @@ impl Steps {
         signal: &str,
         timeout: Option<Duration>,
     ) -> Result<Signal<T>, WaitError> {
-        let name = format!("wait:{signal}");
-        let call = self.call(&name, Kind::Wait(WaitOptions::of_signal(signal, timeout)))?;
+        let call = self.wait(WaitOptions::of_signal(signal, timeout))?;
         let record = self.record(&call).await?;
         if record.state == TIMED_OUT {
             return Err(WaitError::TimedOut(signal.to_owned()));
         }
         Ok(Signal {
-            value: parse(&name, &record.result)?,
+            value: parse(&call.name, &record.result)?,
             sender: record.sender,
         })
     }
 
     /// See [`crate::Job::sleep`].
     pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
-        let call = self.call("sleep", Kind::Wait(WaitOptions::of_sleep(time)))?;
+        let call = self.wait(WaitOptions::of_sleep(time))?;
         self.record(&call).await.map(drop)
     }
 
@@ -235,7 +232,7 @@ impl Steps {
         if children.is_empty() {
             return Ok(Vec::new());
         }
-        let call = self.call(JOIN, Kind::Wait(WaitOptions::of_join(children, timeout)))?;
+        let call = self.wait(WaitOptions::of_join(children, timeout))?;
         let record = self.record(&call).await;
         let results = record.and_then(|record| results_of(children, &record));
         results.inspect_err(|error| self.note_join_error(error))
@@ -260,6 +257,10 @@ impl Steps {
         // The steps that have ended earlier commit first. No reply changes the failure.
         drop(self.reply(call).await);
         failure
+    }
+
+    fn wait(&self, options: WaitOptions) -> Result<Handle<'_>, Error> {
+        self.call(&options.base_name(), Kind::Wait(options))
     }
 
     /// Registers a call, unless it is inside a step.

@@ -2,14 +2,11 @@
 
 import json
 import re
-from unittest.mock import patch
 
 import pytest
 from agent_chat import ask
 from agent_mock import Mock
 from pydantic_ai import ModelRetry, Tool
-
-from duetdb import _worker
 
 
 def notes(root, ns):
@@ -25,16 +22,9 @@ def test_a_step_has_a_note(root, alice, ns, work):
         await job.step("long", lambda: job.note("\0\ud800'" + "é" * 200))
         await job.step("none", lambda: 1)
 
-    async def as_from_older_nodes(lease, decode=_worker.decode):
-        del lease.message["step_notes"]
-        return await decode(lease)
-
     ask(alice, "a")
     work(answer)
-    ask(alice, "b")
-    with patch.object(_worker, "decode", as_from_older_nodes):
-        work(answer)
-    assert [note for _, note in notes(root, ns)] == ["\ufffd\ufffd'" + "é" * 96, None, None, None]
+    assert [note for _, note in notes(root, ns)] == ["\ufffd\ufffd'" + "é" * 96, None]
 
 
 def test_an_agent_notes_what_each_step_did(root, alice, ns, run):

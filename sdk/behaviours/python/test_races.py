@@ -7,12 +7,13 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 
 import pytest
-from helpers import proxy, work_async
+from helpers import dead_letters, proxy, work_async
 
-from duetdb import ChildFailed, Reject, Signal
-from harness import ASK, ROOT, WAIT, group
+from duetdb import ChildFailed, Reject, Signal, WaitTimeout
+from harness import ASK, REPLY, ROOT, WAIT, answers, group, until
 
 DAY = 86400
 OWN = ("questions", "agent")
@@ -81,6 +82,114 @@ def test_a_later_wait_gets_the_signal_of_a_loser(root, alice, ns, sent, work, ca
     assert (results, caplog.messages) == ([[("late", None), 2, 1, ("ok", (3, "alice"))]], [])
     first, second = ([f"race:approval{n}/late", f"race:approval{n}/ok"] for n in ["", "#2"])
     assert sent == [first, ["wait:pause"], ["wait:pause"], ["wait:ok"], second, second]
+
+
+async def say(job, text):
+    await job.step("say", lambda: job.write(REPLY, [text]))
+
+
+async def ported(job):
+    """Races with `job.race`, and then waits for the signal of a loser."""
+    members = {"ok": {"signal": "ok"}, "no": {"signal": "no"}, "late": {"seconds": DAY}}
+    name, signal = await job.race("approval", members)
+    await say(job, "new step")
+    job.write(REPLY, [f"{job.key}: {name} {signal and signal.value} {await job.wait_for('ok')}"])
+
+
+async def leave_a_wait(job):
+    """Races without `job.race`, and does not cancel the loser."""
+
+    async def wait(name):
+        return await job.wait_for(name)
+
+    start = wait if job.key == "wrapped" else job.wait_for
+    tasks = [asyncio.create_task(start(name)) for name in ["ok", "no"]]
+    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    await say(job, "old step")
+
+
+def send(alice, keys, name, value):
+    assert all(alice.signal("questions", key, name, value) for key in keys)
+
+
+def redrive(root, ns, keys):
+    """Checks that the jobs of these keys have become dead letters, and redrives them."""
+    errors = dead_letters(root)
+    assert {key: "job.race" in error for key, error in errors.items()} == dict.fromkeys(keys, True)
+    root.sql(f"REDRIVE {ns}.dead")
+
+
+def test_a_race_adopts_the_waits_of_a_native_race(alice, run, work):
+    async def native(job):
+        # The race of "slept" stays open until the code has changed.
+        if job.key == "slept" and job.key in begun:
+            return await ported(job)
+        begun.add(job.key)
+        waits = [job.wait_for("no"), job.wait_for("ok", 0 if job.key == "timed out" else None)]
+        if job.key != "timed out":
+            waits.append(job.sleep(1 if job.key == "slept" else DAY))
+        tasks = [asyncio.create_task(each) for each in waits]
+        with suppress(WaitTimeout):
+            await next(asyncio.as_completed(tasks))
+        for task in tasks:
+            task.cancel()
+        await say(job, "old step")
+        await job.wait_for("ok")
+
+    begun = set()
+    alice.batch((ASK, [key]) for key in ["decided", "open", "slept", "timed out"])
+    send(alice, ["decided"], "no", 1)
+    run(native)
+    send(alice, ["open"], "no", 2)
+    send(alice, ["decided", "open", "timed out"], "ok", 3)
+    until(lambda: work(ported) or len(answers(alice)) == 7)
+    send(alice, ["slept"], "ok", 3)
+    work(ported)
+    assert sorted(answers(alice)) == [
+        "decided: no 1 3",
+        *["new step", "new step", "old step", "old step"],
+        "open: no 2 3",
+        "slept: late None 3",
+        "timed out: late None 3",
+    ]
+
+
+def test_a_leftover_wait_fails_its_job_until_the_repair(root, alice, ns, run):
+    async def native(job):
+        await leave_a_wait(job)
+        with suppress(BaseException if job.key == "caught" else WaitTimeout):
+            await job.wait_for("ok")
+
+    keys = ["caught", "plain", "wrapped"]
+    alice.batch((ASK, [key]) for key in keys)
+    send(alice, keys, "no", 1)
+    run(native)
+    redrive(root, ns, keys)
+    send(alice, keys, "ok", 2)
+    run(ported)
+    assert sorted(answers(alice)) == sorted([f"{key}: no 1 2" for key in keys] + ["old step"] * 3)
+
+
+def test_a_leftover_wait_suspends_no_job(root, alice, ns, run):
+    async def native(job):
+        await leave_a_wait(job)
+        if job.key == "slow":
+            # The job knows nothing of this work.
+            return await asyncio.to_thread(root.sql, "SELECT pg_sleep(0.5)")
+        await job.wait_for("next")
+        await job.wait_for("ok")
+
+    keys = ["signal taken", "slow"]
+    alice.batch((ASK, [key]) for key in keys)
+    send(alice, keys, "no", 1)
+    run(native)
+    for name in ["ok", "next"]:
+        send(alice, ["signal taken"], name, 2)
+    run(native)
+    redrive(root, ns, keys)
+    send(alice, ["slow"], "ok", 2)
+    run(ported)
+    assert sorted(answers(alice)) == sorted([f"{key}: no 1 2" for key in keys] + ["old step"] * 2)
 
 
 def test_a_race_takes_children_and_refuses_other_members(root, alice, ns, work):

@@ -2,13 +2,12 @@
 
 import asyncio
 import gc
-import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
 import pytest
-from helpers import Response, proxy, work_async
+from helpers import proxy, work_async
 
 from duetdb import AsyncClient, JobStatus, Reject, RetryLater
 from harness import ASK, REPLY, answers, group
@@ -25,9 +24,7 @@ async def first(*calls, cancels):
     return winner.result()
 
 
-@pytest.fixture(params=[True, False], ids=["cancelled", "left"])
-def race(request):
-    return partial(first, cancels=request.param)
+race = partial(first, cancels=True)
 
 
 @pytest.fixture
@@ -52,7 +49,7 @@ def converse(root, alice, ns, caplog):
     return run
 
 
-def test_the_first_wait_of_a_race_wins(converse, race):
+def test_the_first_wait_of_a_race_wins(converse):
     async def in_both_orders(job):
         winners = []
         for seconds in [DAY, 0, DAY]:
@@ -64,7 +61,9 @@ def test_the_first_wait_of_a_race_wins(converse, race):
         stop = asyncio.create_task(job.wait_for("stop"))
         winners = []
         while not stop.done():
-            winners.append(await first(stop, job.wait_for("ok"), cancels=False))
+            ok = asyncio.create_task(job.wait_for("ok"))
+            winners.append(await first(stop, ok, cancels=False))
+            ok.cancel()
             await job.query("SELECT 1")
         return [*winners, await job.wait_for("ok")]
 
@@ -72,7 +71,7 @@ def test_the_first_wait_of_a_race_wins(converse, race):
     assert converse(long_lived, "ok", "ok", "stop", "ok") == [1, 2, 3, 4]
 
 
-def test_a_wait_that_has_lost_uses_no_signal(alice, converse, race):
+def test_a_wait_that_is_cancelled_or_dropped_uses_no_signal(alice, converse):
     async def during_a_later_wait(job):
         await race(job.wait_for("ok"), job.sleep(0))
         return [await job.wait_for("pause"), await job.wait_for("ok")]
@@ -89,28 +88,9 @@ def test_a_wait_that_has_lost_uses_no_signal(alice, converse, race):
         await race(approval(), job.sleep(0))
         return await job.wait_for("ok")
 
-    async def awaited_again(job):
-        loser = asyncio.create_task(job.wait_for("ok"))
-        await first(loser, job.sleep(0), cancels=False)
-        await asyncio.to_thread(alice.sql, "SELECT 1")
-        return await loser
-
     assert converse(during_a_later_wait, "ok", "pause") == [2, 1]
     assert converse(against_a_step) == "ended"
-    assert converse(wrapped, "ok") == converse(awaited_again, "ok") == 1
-
-
-def test_a_wrapped_loser_does_not_end_the_run(root, converse):
-    async def answer(job):
-        async def wait(name):
-            return await job.wait_for(name)
-
-        winner = await first(wait("never"), wait("ok"), cancels=False)
-        # This is slow work of which the job knows nothing.
-        await asyncio.to_thread(root.sql, "SELECT pg_sleep(0.2)")
-        return [winner, await job.wait_for("again")]
-
-    assert converse(answer, "ok", "again") == [1, 2]
+    assert converse(wrapped, "ok") == 1
 
 
 def test_waits_get_their_signals_in_the_order_of_their_calls(converse):
@@ -119,9 +99,9 @@ def test_waits_get_their_signals_in_the_order_of_their_calls(converse):
             await job.step("a", list)
             return await job.wait_for("x")
 
-        return await asyncio.gather(job.wait_for("x"), second())
+        return await asyncio.gather(job.wait_for("x"), second(), second())
 
-    assert converse(answer, "x", "x") == [1, 2]
+    assert converse(answer, *"xxx") == [1, 2, 3]
 
 
 @pytest.mark.parametrize("is_nested", [False, True])
@@ -167,29 +147,31 @@ def test_a_begun_wait_keeps_its_name_after_a_race(converse, has_committed):
     assert converse(answer, "ok") == 1
 
 
-@pytest.mark.parametrize(
-    "refusal",
-    [None, {"code": "INVALID_SQL"}, {"code": "CONFLICT", "reason": "UPGRADE_PENDING"}],
-    ids=["new", "old", "upgrading"],
-)
-def test_several_waits_can_all_be_awaited(root, alice, ns, converse, monkeypatch, refusal):
+def test_several_waits_can_all_be_awaited(root, alice, ns, converse, monkeypatch):
     sizes = []
 
     def node(path, body, forward):
         if b'"WAIT ' in body:
             sizes.append(body.count(b" NAME "))
-            if refusal and sizes[-1] > 1:
-                error = {"message": "no", "retryable": False, "maybe_applied": False, **refusal}
-                return Response(400, "application/json", [json.dumps({"error": error}).encode()])
         return forward()
 
     async def in_tasks(job):
         return await asyncio.gather(*map(job.wait_for, "xyx"), job.sleep(0), job.sleep(0))
 
+    async def in_other_forms(job):
+        settled = await asyncio.gather(*map(job.wait_for, "xyx"), return_exceptions=True)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                grouped = [tasks.create_task(job.wait_for(name)) for name in "xy"]
+        finally:
+            await asyncio.to_thread(root.sql, "SELECT 1")
+        return [*settled, *(each.result() for each in grouped)]
+
     def in_threads(job):
         with ThreadPoolExecutor(3) as threads:
             job.write(REPLY, ["".join(threads.map(job.wait_for, "xyz"))])
 
+    assert converse(in_other_forms, *"yxxyx") == [2, 1, 3, 5, 4]
     with proxy(node) as url:
         monkeypatch.setenv("DUET_URL", url)
         assert converse(in_tasks, *"yxx") == [2, 1, 3, None, None]

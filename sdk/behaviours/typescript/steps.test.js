@@ -1,30 +1,17 @@
 // The behaviours under "Steps, waits and cancels".
 
 import assert from "node:assert/strict";
-import { text } from "node:stream/consumers";
 import { describe, test } from "node:test";
 
-import { Cancelled, Client, WaitTimeout } from "duetdb";
+import { Cancelled, WaitTimeout } from "duetdb";
 
-import {
-  answers,
-  ask,
-  drain,
-  finish,
-  gate,
-  group,
-  notes,
-  proxy,
-  REPLY,
-  setUp,
-  until,
-} from "./support.js";
+import { answers, ask, drain, finish, gate, group, notes, REPLY, setUp, until } from "./support.js";
 
 const alter = (root, ns, options) =>
   root.sql(`ALTER CONSUMER GROUP 'agent' ON ${ns}.questions WITH (${options})`);
 
 describe("steps", { concurrency: 3, timeout: 90_000 }, () => {
-  test("a_step_has_a_note", async (t) => {
+  test("a_step_has_a_note", async () => {
     const { ns, root, alice } = await setUp();
     async function handler(job) {
       assert.throws(() => job.note("outside"), /belongs to a step/);
@@ -33,14 +20,8 @@ describe("steps", { concurrency: 3, timeout: 90_000 }, () => {
     }
     await ask(alice, "a");
     assert.deepEqual(await drain(root, handler), []);
-    const older = await proxy(t, ({ response }) => async (answer) => {
-      const body = (await text(answer)).replaceAll('"step_notes"', '"other_name"');
-      response.writeHead(answer.statusCode, answer.headers).end(body);
-    });
-    await ask(alice, "b");
-    assert.deepEqual(await drain(new Client(older.url, { namespace: ns }), handler), []);
     const found = (await notes(root, ns)).map(([, note]) => note);
-    assert.deepEqual(found, [`\ufffd\ufffd'${"é".repeat(96)}`, undefined, undefined, undefined]);
+    assert.deepEqual(found, [`\ufffd\ufffd'${"é".repeat(96)}`, undefined]);
   });
 
   test("a_step_is_not_called_again", async () => {

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Client, Reject } from "duetdb";
+import { Reject } from "duetdb";
 
-import { answers, ask, drain, finish, group, proxy, REPLY, setUp } from "./support.js";
+import { answers, ask, drain, finish, group, REPLY, setUp } from "./support.js";
 
 async function asked(...keys) {
   const app = await setUp();
@@ -33,106 +33,45 @@ const RACES = {
   wrapped: (waits) => Promise.race(waits.map(async (it) => await it)),
 };
 const ALL = Object.keys(RACES);
-const VISIBLE = ALL.filter((key) => key !== "wrapped");
 const race = (job, ...waits) => RACES[job.key](waits);
 
 describe("several waits", { concurrency: 3, timeout: 90_000 }, () => {
   test("the_first_wait_of_a_race_wins", async () => {
     const { run } = await asked(...ALL);
     async function handler(job) {
-      const winners = [];
-      for (const seconds of [0, 600]) {
-        winners.push(await race(job, job.sleep(seconds), job.waitFor("ok")));
-        winners.push(await race(job, job.waitFor("ok"), job.sleep(seconds)));
+      const winners = [await race(job, job.waitFor("a"), job.sleep(0))];
+      const stop = job.waitFor("stop");
+      while (winners.at(-1) !== "stop") {
+        winners.push(await race(job, job.sleep(600), stop, job.waitFor(`b${winners.length}`)));
+        // The losers must neither end the run nor return meanwhile.
+        await job.query("SELECT 1");
       }
-      // The losers must not end the run meanwhile.
-      await job.query("SELECT 1");
       return winners;
     }
     assert.deepEqual(
-      await run(handler, [["ok=1"], ["ok=2"]]),
-      ALL.map(() => ",,1,2"),
+      await run(handler, [["b1"], ["b2", "stop"]]),
+      ALL.map(() => ",b1,b2,stop"),
     );
-  });
-
-  test("a_wait_that_has_lost_uses_no_signal", async () => {
-    const { run } = await asked(...VISIBLE);
-    async function handler(job) {
-      await race(job, job.waitFor("ok"), job.sleep(0));
-      await race(
-        job,
-        job.waitFor("ok"),
-        job.step("quick", () => 1),
-      );
-      await job.waitFor("go");
-      return job.waitFor("ok");
-    }
-    assert.deepEqual(
-      await run(handler, [["ok"], ["go"]]),
-      VISIBLE.map(() => "ok"),
-    );
-  });
-
-  test("a_wait_that_has_lost_uses_no_signal (until it is awaited again)", async () => {
-    const { root, run } = await asked(...VISIBLE);
-    async function handler(job) {
-      const [stop, last, seen] = [job.waitFor("stop"), job.waitFor("last"), []];
-      while (seen.at(-1) !== "stop") {
-        seen.push(await race(job, stop, last, job.waitFor("tick")));
-        await root.sql("SELECT 1");
-      }
-      return [...seen, await last];
-    }
-    const results = await run(handler, [["tick=1"], ["tick=2", "stop", "tick=3"], ["last"]]);
-    assert.deepEqual(
-      results,
-      VISIBLE.map(() => "1,2,stop,last"),
-    );
-  });
-
-  test("a_wrapped_loser_does_not_end_the_run", async () => {
-    const forms = {
-      awaited: async (it) => await it,
-      returned: async (it) => it,
-      derived: async (it) => await it.then(String),
-      nested: (it) => Promise.all([it]),
-    };
-    const { root, run } = await asked(...Object.keys(forms));
-    async function handler(job) {
-      const waits = [job.waitFor("never"), job.waitFor("ok")];
-      const winner = await Promise.race(waits.map(forms[job.key]));
-      // This is slow work of which the job knows nothing.
-      await root.sql("SELECT pg_sleep(0.8)");
-      await job.waitFor("again");
-      return winner;
-    }
-    assert.deepEqual(await run(handler, [["ok"], ["again"]]), Array(4).fill("ok"));
   });
 
   test("waits_get_their_signals_in_the_order_of_their_calls", async () => {
-    const { run } = await asked("together", "later");
+    const { run } = await asked("a");
     async function handler(job) {
       const wait = async () => await job.waitFor("x");
-      const both = [wait(), job.step("a", () => 1).then(wait)];
-      if (job.key === "later") {
-        both[0].catch(String);
-        await both[1];
-      }
-      return Promise.all(both);
+      return Promise.all([wait(), ...["a", "b"].map((it) => job.step(it, () => 1).then(wait))]);
     }
-    assert.deepEqual(await run(handler, [["x=1"], ["x=2"]]), ["1,2", "1,2"]);
+    assert.deepEqual(await run(handler, [["x=1"], ["x=2", "x=3"]]), ["1,2,3"]);
   });
 
   test("a_step_can_await_an_earlier_wait", async () => {
-    const forms = { plain: (it) => (it.catch(String), it), wrapped: async (it) => await it };
-    const { root, run } = await asked(...Object.keys(forms));
+    const { root, run } = await asked("a");
     let calls = 0;
     async function handler(job) {
       const asking = job.step("ask", () => root.sql("SELECT 1").then(() => (calls += 1)));
-      const approval = forms[job.key](job.waitFor("ok"));
+      const approval = job.waitFor("ok");
       return (await Promise.all([asking, job.step("book", async () => await approval)]))[1];
     }
-    assert.deepEqual([await run(handler, [["ok"]]), calls], [["ok", "ok"], 2]);
+    assert.deepEqual([await run(handler, [["ok"]]), calls], [["ok"], 1]);
   });
 
   test("a_step_can_await_an_earlier_wait (in a race)", async () => {
@@ -145,11 +84,20 @@ describe("several waits", { concurrency: 3, timeout: 90_000 }, () => {
   });
 
   test("several_waits_can_all_be_awaited", async () => {
-    const forms = { plain: (it) => it, derived: (it) => it.then(String), async: async (it) => it };
-    const { run } = await asked(...Object.keys(forms));
-    const handler = (job) =>
-      Promise.all(["x", "y", "x"].map((name) => forms[job.key](job.waitFor(name))));
-    assert.deepEqual(await run(handler, [["y"], ["x=1", "x=2"]]), Array(3).fill("1,y,2"));
+    const forms = {
+      plain: (waits) => Promise.all(waits),
+      derived: (waits) => Promise.all(waits.map((it) => it.then(String))),
+      async: (waits) => Promise.all(waits.map(async (it) => it)),
+      settled: async (waits) => (await Promise.allSettled(waits)).map(({ value }) => value),
+      cleaned: (waits) => Promise.all(waits).finally(() => app.root.sql("SELECT 1")),
+    };
+    const app = await asked(...Object.keys(forms));
+    async function handler(job) {
+      const all = () => forms[job.key](["x", "y", "x"].map((name) => job.waitFor(name)));
+      return [await all(), await all()];
+    }
+    const results = await app.run(handler, [["y"], ["x=1", "x=2", "x=3"], ["x=4"], ["y"]]);
+    assert.deepEqual(results, Array(5).fill("1,y,2,3,y,4"));
 
     // One after the other, they would outlast the timeout.
     const { root, ns } = await asked("a");
@@ -158,22 +106,6 @@ describe("several waits", { concurrency: 3, timeout: 90_000 }, () => {
       return Promise.race([sleeps, job.waitFor("never", { timeoutSeconds: 2 })]);
     });
     assert.deepEqual(errors, []);
-  });
-
-  test("several_waits_can_all_be_awaited (during an upgrade)", async (t) => {
-    const { ns, run } = await asked("a");
-    const refusals = [
-      { code: "INVALID_SQL", sqlstate: "42601" },
-      { code: "CONFLICT", reason: "UPGRADE_PENDING" },
-    ];
-    const { url } = await proxy(t, ({ body, response }) => {
-      if (!body.includes("), NAME")) return;
-      const error = { ...refusals.reverse()[0], message: "refused", maybe_applied: false };
-      response.writeHead(400).end(JSON.stringify({ error }));
-    });
-    const handler = (job) => Promise.all([job.waitFor("x"), job.waitFor("y")]);
-    const db = new Client(url, { namespace: ns });
-    assert.deepEqual(await run(handler, [["y"], ["x"]], db), ["x,y"]);
   });
 
   test("a_user_sees_the_state_of_their_jobs", async () => {

@@ -1,76 +1,27 @@
-// Finds out whether a handler still awaits a promise, or whether that has lost a race.
+// Notes when a handler uses the promise of a step or a wait.
 //
-// `Promise.race` and `any` pass the same `resolve` to the `then` of each member, and `race`
-// and `all` the same `reject`. Once one has been called, the other members no longer matter.
-// `await` calls no `then`, but it reads the `constructor` of the promise.
+// A use is a call of `then`, or an `await`, which calls no `then` but reads the `constructor`.
 
 import { isExpected } from "./rejections.js";
 
 type Callback<A, R> = ((value: A) => R | PromiseLike<R>) | null | undefined;
 
-/** An `await`, or a call of `then`. */
-interface Use {
-  /** The demand for its outcome. */
-  next: Demand;
-  /** Those of its callbacks that settle another promise. */
-  settlers: object[];
-  isCatch?: boolean;
-}
-
-const calledSettlers = new WeakSet<object>();
-/** By the `reject` of a `Promise.all`, the round in which it has last got a member's value. */
-const progressRounds = new WeakMap<object, number>();
-
-/** Tests for the engine's own `resolve` and `reject`, of which only the first call counts. */
-function isSettler(callback: unknown): callback is object {
-  if (typeof callback !== "function" || callback.name !== "") return false;
-  return Function.prototype.toString.call(callback).includes("[native code]");
-}
-
-/** The uses of one promise. A round is the number of steps and waits that have returned. */
+/** The uses of one call. A round is the number of steps and waits that have returned. */
 export class Demand {
-  readonly uses: Use[] = [];
-  /** Called at each use of the promise, or of one that is derived from it. */
+  readonly calledRound: number;
+  /** The round of the last use of its promise, or of one that is derived from it. */
+  usedRound: number | undefined;
   onUse = (): void => undefined;
-  /** The engine's function that resolves the promise. */
-  resolve: object | undefined;
-  readonly #firstRound: number;
+  /** Rejects its promise at once. */
+  reject: ((error: unknown) => void) | undefined;
 
-  constructor(readonly clock: { readonly round: number }) {
-    this.#firstRound = clock.round;
+  constructor(private readonly clock: { readonly round: number }) {
+    this.calledRound = clock.round;
   }
 
-  /** The latest round in which the handler has asked for the result, or -1 if it has lost. */
-  get round(): number {
-    // A `catch` that only silences the promise must not keep it in its race.
-    const uses = this.uses.filter(({ isCatch, next }) => !isCatch || next.uses.length > 0);
-    if (uses.length === 0) return this.#firstRound;
-    return uses.reduce((latest, { next, settlers }) => {
-      if (settlers.some((each) => calledSettlers.has(each))) return latest;
-      return Math.max(latest, next.round, ...settlers.map((it) => progressRounds.get(it) ?? -1));
-    }, -1);
-  }
-
-  get hasLost(): boolean {
-    return this.round < 0;
-  }
-
-  /** The functions that resolve the promise, and those that get its outcome. */
-  get resolvers(): object[] {
-    const later = this.uses.flatMap(({ next, settlers }) => [
-      ...settlers.slice(0, 1),
-      ...next.resolvers,
-    ]);
-    return this.resolve ? [this.resolve, ...later] : later;
-  }
-
-  /** Notes a use, and returns the demand for its outcome. */
-  add(use: Omit<Use, "next">): Demand {
-    const next = new Demand(this.clock);
-    next.onUse = () => this.onUse();
-    this.uses.push({ ...use, next });
+  noteUse(): void {
+    this.usedRound = this.clock.round;
     this.onUse();
-    return next;
   }
 }
 
@@ -81,46 +32,34 @@ export class Demand {
 export class Watched<T> extends Promise<T> {
   readonly #demand: Demand;
   #isSubscribing = false;
-  /** True if the last use is a read of `constructor` in this microtask. */
-  #wasRead = false;
 
   static {
-    // With any other constructor, `Promise.race` would wrap the promise instead of calling `then`.
     Reflect.defineProperty(this.prototype, "constructor", {
       get(this: object) {
-        if (#demand in this) this.#noteRead();
+        if (#demand in this && !this.#isSubscribing) this.#demand.noteUse();
         return Promise;
       },
     });
   }
 
   constructor(source: Promise<T>, demand: Demand) {
-    super((resolve, reject) => void source.then((demand.resolve = resolve), reject));
+    let settle: [(value: T) => void, (error: unknown) => void] | undefined;
+    super((...both) => void (settle = both));
     this.#demand = demand;
-    source.catch((error: unknown) => {
+    const reject = (error: unknown): void => {
       if (isExpected(error)) void this.#subscribe(undefined, () => undefined);
-    });
+      settle?.[1](error);
+    };
+    demand.reject ??= reject;
+    source.then(settle?.[0], reject);
   }
 
   override then<A = T, B = never>(
     onValue?: Callback<T, A>,
     onError?: Callback<unknown, B>,
   ): Promise<A | B> {
-    const demand = this.#demand;
-    const settlers = [onValue, onError as unknown].filter(isSettler);
-    // `Promise.race`, its relatives and `finally` also read the constructor first.
-    if (this.#wasRead && settlers.length === 2) demand.uses.pop();
-    this.#wasRead = false;
-    const noting = <V, R>(callback: Callback<V, R>): Callback<V, R> => {
-      if (!isSettler(callback)) return callback;
-      return (value) => {
-        calledSettlers.add(callback);
-        for (const each of settlers) progressRounds.set(each, demand.clock.round);
-        return callback(value);
-      };
-    };
-    const derived = this.#subscribe(noting(onValue), noting(onError));
-    return new Watched(derived, demand.add({ settlers, isCatch: !onValue }));
+    this.#demand.noteUse();
+    return new Watched(this.#subscribe(onValue, onError), this.#demand);
   }
 
   #subscribe<A, B>(onValue: Callback<T, A>, onError: Callback<unknown, B>): Promise<A | B> {
@@ -128,12 +67,5 @@ export class Watched<T> extends Promise<T> {
     const derived = super.then(onValue, onError);
     this.#isSubscribing = false;
     return derived;
-  }
-
-  #noteRead(): void {
-    if (this.#isSubscribing) return;
-    this.#demand.add({ settlers: [] });
-    this.#wasRead = true;
-    queueMicrotask(() => (this.#wasRead = false));
   }
 }

@@ -21,8 +21,8 @@ export function isA<T>(value: unknown, Class: new (...values: never[]) => T): va
   return tried(() => value instanceof Class) ?? false;
 }
 
-/** Returns the text of a thrown value and of its causes. It never throws. */
-export function describe(thrown: unknown): string {
+/** Returns a thrown value with its first causes. It never throws. */
+export function chainOf(thrown: unknown): Set<unknown> {
   // A set also visits the values that are added during the loop, and each of a cycle once.
   const chain = new Set([thrown]);
   for (const value of chain) {
@@ -32,6 +32,12 @@ export function describe(thrown: unknown): string {
       if (chain.size < CAUSES_MAX) chain.add(next);
     }
   }
+  return chain;
+}
+
+/** Returns the text of a thrown value and of its causes. It never throws. */
+export function describe(thrown: unknown): string {
+  const chain = chainOf(thrown);
   const texts = Array.from(chain, text);
   const whole = texts.join(SEPARATOR);
   if (chain.size === 1 || new Blob([whole]).size <= TEXT_BYTES) return cut(whole, TEXT_BYTES);

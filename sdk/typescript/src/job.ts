@@ -378,5 +378,6 @@ export class Job<R = Row> {
       throw new LeaseLost(message, "LEASE_LOST");
     }
     this.#lease.signal.throwIfAborted();
+    this.#steps.checkNotEnding();
   }
 }

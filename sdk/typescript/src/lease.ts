@@ -34,10 +34,8 @@ export interface Message {
   schema?: number;
   op: string;
   deliveries: number;
-  /** False if it has no stored steps or waits. Older nodes do not send it. */
-  has_steps?: boolean;
-  /** True once all nodes take the note of a step. */
-  step_notes?: boolean;
+  /** False if it has no stored steps or waits. */
+  has_steps: boolean;
   key?: string;
   user?: string;
   writer?: string;
@@ -67,8 +65,6 @@ export interface Wait {
   /** The names of the children, as a JSON array. */
   children?: string;
   timeoutMs?: number;
-  /** True for a member of a race, which must not be sent without the others. */
-  isRaced?: boolean;
 }
 
 /** The message of a new child. */
@@ -93,19 +89,13 @@ function delay(seconds: number): object {
   return { delay_ms: Math.round(Math.min(seconds, DELAY_MAX_SECONDS) * 1000) };
 }
 
-/** Returns true if the node cannot parse a statement, or another member cannot apply it. */
-function needsUpgrade(error: unknown): boolean {
-  if (!(error instanceof DuetError)) return false;
-  return error.sqlstate === "42601" || error.reason === "UPGRADE_PENDING";
-}
-
 /** A worker's claim to a message. Its requests outlast outages: only the cluster ends a lease. */
 export class Lease {
   readonly #end = new AbortController();
   /** Aborted once the work can no longer be committed. */
   readonly signal = this.#end.signal;
   readonly #interrupt = new AbortController();
-  /** Aborted with `signal`, and before it if the message is cancelled. */
+  /** Aborted with `signal`, and before it if the message is cancelled or the run ends for a wait. */
   readonly interrupted = this.#interrupt.signal;
   /** The routes for the job, whose requests end with the signal. */
   readonly api: Api;
@@ -142,7 +132,7 @@ export class Lease {
     private readonly claims: Claims,
     readonly id: string,
     readonly message: Message,
-    /** The columns that the row had when it was written. Older nodes do not send them. */
+    /** The columns that the row had when it was written, if the worker may read its table. */
     readonly columns: Column[] | undefined,
   ) {
     this.#committing = claims.api.with({ successes: () => this.#extensions });
@@ -179,6 +169,11 @@ export class Lease {
   cancel(reason: unknown): void {
     expectRejection(reason);
     this.#end.abort(reason);
+    this.#interrupt.abort(reason);
+  }
+
+  /** Tells the handler to end, although the lease lasts. */
+  interrupt(reason: Error): void {
     this.#interrupt.abort(reason);
   }
 
@@ -242,10 +237,9 @@ export class Lease {
 
   /** Commits the writes together with a step, whose result is a JSON text. */
   async storeStep(name: string, result: string, writes: Writes, span: WorkSpan): Promise<void> {
-    const step =
-      writes.note && this.message.step_notes
-        ? this.#own("STEP", " NAME $2 RESULT $3 NOTE $4", [name, result, writes.note])
-        : this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
+    const step = writes.note
+      ? this.#own("STEP", " NAME $2 RESULT $3 NOTE $4", [name, result, writes.note])
+      : this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
     await this.#commit(writes, step, false, span).catch((error: unknown) => {
       if (error instanceof DuetError) this.refusedSteps.add(error);
       throw error;
@@ -279,8 +273,6 @@ export class Lease {
       const [step] = (await this.#records(api, wait)) as [Step];
       if (step.state !== "waiting") return step;
     } catch (error) {
-      const canSplit = waits.length > 1 && !waits.some(({ isRaced }) => isRaced);
-      if (canSplit && needsUpgrade(error)) return this.wait(waits.slice(0, 1));
       // If the request was repeated, an attempt without a response may have let the message go.
       if (!(error instanceof LeaseLost && failures > 1)) throw error;
     }

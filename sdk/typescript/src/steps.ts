@@ -1,10 +1,11 @@
 // The steps and waits of one run of a handler.
 
-import { frames } from "./awaiters.js";
 import { checkedSize, resultsOf, type Child } from "./children.js";
 import { Demand, Watched } from "./demand.js";
 import { DuetError, LeaseLost, RetryLater, WaitTimeout } from "./errors.js";
 import type { Lease, Step, Wait } from "./lease.js";
+import { conflictError, Ending, isMark, markOf } from "./leftovers.js";
+import { baseOf, finished, hasAny, Names, type CallNames } from "./names.js";
 import { Order } from "./order.js";
 import { asyncStorage, type AsyncStorage } from "./platform.js";
 import type { Member } from "./race.js";
@@ -78,7 +79,10 @@ export class Steps {
   /** Without a storage, steps take turns, and whatever happens during one belongs to it. */
   #onlyCall: Call | undefined;
   #runningCalls = 0;
-  readonly #names = new Set<string>();
+  readonly #names = new Names();
+  /** The signals that leftover waits have taken, with the rounds that their results have begun. */
+  readonly #takenSignals = new Map<string, number>();
+  #ending: Ending | undefined;
   readonly #order = new Order();
   readonly #root: Scope;
   #hasFinishedWait = false;
@@ -100,7 +104,7 @@ export class Steps {
   /** Calls a handler, so that its own writes can be told from those that have missed their step. */
   async runHandler(handler: () => unknown): Promise<unknown> {
     try {
-      return await frames.duetAwaitsScope(
+      return await this.#runScope(this.#root, () =>
         this.#storage ? this.#storage.run(this, handler) : handler(),
       );
     } catch (error) {
@@ -145,8 +149,15 @@ export class Steps {
     return new Watched(start(demand), demand);
   }
 
-  /** Notes a query or a stream, which a wait that may have lost a race must not interrupt. */
+  /** Throws once the run ends for a wait, although that may not have been sent yet. */
+  checkNotEnding(): void {
+    this.#ending?.refuse();
+  }
+
+  /** Notes a query or a stream, which a wait that has outlived a result must not interrupt. */
   during<T>(work: Promise<T>): Promise<T> {
+    if (this.#ending) work.catch(() => undefined);
+    this.checkNotEnding();
     return (this.#call?.scope ?? this.#root).waits.during(work);
   }
 
@@ -206,17 +217,21 @@ export class Steps {
   async join(names: string[], seconds: number, demand: Demand): Promise<unknown[]> {
     if (names.length === 0) return [];
     const wait = { name: "", children: names, seconds };
-    const { step } = await this.#wait("join", [wait], demand).catch(this.#rejectAtLimit);
+    const { step } = await this.#wait([wait], demand).catch(this.#rejectAtLimit);
     if (step.state !== "timed_out") return resultsOf(names, step);
     throw new WaitTimeout("the children have not finished in time");
   }
 
   async race(name: string, members: Member[], demand: Demand): Promise<unknown> {
-    const named = members.map((member) => ({ ...member, name: `/${member.name}` }));
-    const waiting = this.#wait(`race:${name}`, named, demand);
+    const waiting = this.#wait(members, demand, name);
     const hasChildren = members.some(({ children }) => children);
     const { step, at } = await (hasChildren ? waiting.catch(this.#rejectAtLimit) : waiting);
-    const { name: winner, signal, children } = members[at] as Member;
+    // An adopted wait can have a timeout of its own, for which the first time of the race stands.
+    const timed = members.filter(({ seconds }) => seconds !== undefined);
+    const isOwnTimeout = step.state === "timed_out" && !timed.includes(members[at] as Member);
+    const member = isOwnTimeout ? timed[0] : members[at];
+    if (!member) throw new WaitTimeout(`the wait "${step.name}" has timed out`);
+    const { name: winner, signal, children } = member;
     if (children) return { name: winner, value: resultsOf(children, step) };
     return { name: winner, value: signal === undefined ? undefined : signalOf(step) };
   }
@@ -230,8 +245,9 @@ export class Steps {
   #step(base: string, make: MakeStep): Promise<Finished> {
     const scope = this.#scopeFor(base);
     const earlier = this.#storage ? undefined : scope.earlierSteps;
-    const step = this.#once(scope, scope.prefix + base, [""], undefined, async (name, stored) => {
-      // A released SDK has waited before this step, so the wait has won their race.
+    const names = this.#names.forStep(scope.prefix + base);
+    const step = this.#once(scope, names, undefined, async ([name = base], stored) => {
+      // The SDK of f516a101 has waited before this step, so the wait has won their race.
       if (!this.#hasFinishedWait) scope.waits.finishNow(wokenBy(stored));
       await scope.waits.sending;
       // The handler reacts to their results first, or its calls would count as inside this step.
@@ -251,13 +267,13 @@ export class Steps {
   }
 
   async waitFor(signal: string, seconds: number, demand: Demand): Promise<Signal> {
-    const { step } = await this.#wait(`wait:${signal}`, [{ name: "", signal, seconds }], demand);
+    const { step } = await this.#wait([{ name: "", signal, seconds }], demand);
     if (step.state !== "timed_out") return signalOf(step);
     throw new WaitTimeout(`the signal "${signal}" has not arrived in time`);
   }
 
   async sleep(seconds: number, demand: Demand): Promise<void> {
-    await this.#wait("sleep", [{ name: "", seconds }], demand);
+    await this.#wait([{ name: "", seconds }], demand);
   }
 
   get #call(): Call | undefined {
@@ -265,88 +281,134 @@ export class Steps {
     return call instanceof Steps || call?.steps !== this ? undefined : call;
   }
 
-  /** Waits for the first of its members, each of which is stored under `name` plus its own. */
-  #wait(name: string, members: Member[], demand: Demand): Promise<Finished> {
-    const scope = this.#scopeFor(name);
+  /** Waits for the only member, or for the first member of a race. */
+  async #wait(members: Member[], demand: Demand, race?: string): Promise<Finished> {
+    const first = members[0] as Member;
+    const scope = this.#scopeFor(race === undefined ? baseOf(first) : `race:${race}`);
     // A run in which the failed step succeeds may skip this wait.
     const failed = [...scope.failed].at(-1);
-    const base = failed === undefined ? scope.prefix + name : `${failed}/${name}`;
+    const prefix = failed === undefined ? scope.prefix : `${failed}/`;
+    const takeNames = (stored: Step[]): CallNames =>
+      race === undefined
+        ? this.#names.forWait(prefix, first, stored)
+        : this.#names.forRace(prefix, race, members, stored);
     const [{ earlierSteps }, owner] = [scope, this.#call];
     const currentStep = (): Writes | undefined =>
       this.#storage && this.#call !== owner ? this.#call?.writes : undefined;
-    const add = (free: string): Promise<Step> => {
-      const waits = members.map((member) => waitOf(free, member));
+    const missed = this.#missedSignal(members);
+    const add = (names: string[]): Promise<Step> => {
+      if (missed !== undefined) this.#endRun(conflictError(missed));
+      const waits = members.map((member, at) => waitOf(names[at] as string, member));
       return scope.waits.add(waits, demand, { earlierSteps, currentStep });
     };
-    const suffixes = members.map((member) => member.name);
-    return this.#once(scope, base, suffixes, demand, add);
+    const result = await this.#once(scope, takeNames, demand, add);
+    const [{ step, at }, { round }] = [result, this.#order];
+    const { signal } = members[at] as Member;
+    const hasOutlived = demand.calledRound + 1 < round;
+    if (signal !== undefined && step.state === "signalled" && hasOutlived) {
+      if (hasAny(await this.stored(), [markOf(step.name)])) this.#takenSignals.set(signal, round);
+    }
+    return result;
+  }
+
+  /** Returns a signal of these new waits that a leftover wait has taken. */
+  #missedSignal(members: Member[]): string | undefined {
+    const signals = members.flatMap(({ signal }) => signal ?? []);
+    // Code that reacts to a signal by waiting for it again has not missed it.
+    const seen = signals.filter((each) => this.#takenSignals.get(each) === this.#order.round);
+    for (const signal of seen) this.#takenSignals.delete(signal);
+    return signals.find((each) => this.#takenSignals.has(each));
+  }
+
+  /** Runs a handler or a tool. If one of its waits has outlived a result, the run ends here. */
+  async #runScope({ waits }: Scope, work: () => unknown): Promise<unknown> {
+    const running = new Promise((resolve) => resolve(work()));
+    const pending = await Promise.race([running.then(() => undefined), waits.outlived.promise]);
+    if (!pending) return running;
+    this.#ending = new Ending(this.lease, pending, this.#order.round);
+    const listed = await this.#ending
+      .waitsToSend(running)
+      .catch((error: unknown) => this.#endRun(error as Error));
+    const stored = await this.stored();
+    const isNew = ({ name }: Wait): boolean => !(isMark(name) && hasAny(stored, [name]));
+    // If a wait is over already, the next run gets its result.
+    const reason = await this.#send(listed.filter(isNew)).then(
+      () => new RetryLater(0),
+      (error: unknown) => error,
+    );
+    this.lease.cancel(reason);
+    throw reason;
+  }
+
+  /** Fails the run until its code is repaired, even if the handler catches the error. */
+  #endRun(error: Error): never {
+    this.lease.incurable.add(error);
+    this.lease.cancel(error);
+    throw error;
   }
 
   #newScope(call?: Call): Scope {
-    const waits = new Waits(this.#order, this.lease.interrupted, (listed) =>
-      this.#send(listed, call),
-    );
+    const waits = new Waits(this.#order, this.lease.interrupted, (listed) => {
+      this.#checkNew();
+      if (!call?.writes.isClosed) return this.#send(listed);
+      throw new LeaseLost(`the step "${call.name}" has returned before its wait`, "LEASE_LOST");
+    });
     return new Scope(call ? `${call.name}/` : "", waits);
   }
 
-  async #send(waits: Wait[], call?: Call): Promise<Step> {
+  async #send(waits: Wait[]): Promise<Step> {
     // A wait that has woken the job uses up its signal even if this run skips it. Otherwise a later
     // one would get that. A stored wait keeps its signal and deadline, whatever the options are.
     const skipped = (this.#hasFinishedWait ? [] : lastWaits(await this.stored()))
-      .filter(({ name }) => !this.#names.has(name))
+      .filter(({ name }) => !this.#names.has(name) && !isMark(name))
       .map(({ name }) => ({ name, timeoutMs: 0 }));
-    this.#checkNew();
-    if (call?.writes.isClosed) {
-      throw new LeaseLost(`the step "${call.name}" has returned before its wait`, "LEASE_LOST");
-    }
     const step = await this.#order.store(() => this.lease.wait([...skipped, ...waits]));
     this.#hasFinishedWait = true;
     return step;
   }
 
   /**
-   * Takes the first free name, and returns its finished record, which `make` stores if needed. Only
-   * a wait has a `demand`. The record has that name with one of the `suffixes`.
+   * Returns the earliest finished record of a call, which `make` stores if needed. Only a wait has a
+   * `demand`, and it gets its names once the stored records are read.
    */
   async #once(
     scope: Scope,
-    base: string,
-    suffixes: string[],
+    naming: CallNames | ((stored: Step[]) => CallNames),
     demand: Demand | undefined,
-    make: (name: string, stored: Step[]) => Promise<Step>,
+    make: (names: string[], stored: Step[]) => Promise<Step>,
   ): Promise<Finished> {
-    let name = base;
-    for (let n = 2; this.#names.has(name); n += 1) name = `${base}#${n}`;
-    const records = suffixes.map((suffix) => name + suffix);
-    for (const each of [name, ...records]) this.#names.add(each);
+    let { taken, records } = typeof naming === "function" ? { taken: [], records: [] } : naming;
+    const stepName = taken[0];
     scope.waits.hold();
     try {
       this.checkRunning();
       const stored = await this.stored();
+      if (typeof naming === "function") ({ taken, records } = naming(stored));
       this.checkRunning();
       let step = finished(stored, records);
       const position = step && stored.indexOf(step);
       if (!step) this.#checkNew();
-      step ??= await make(name, stored);
+      step ??= await make(records, stored);
       await this.#order.turn(position);
-      // It has finished in a later race, and must not win those before that one.
-      while (demand?.hasLost) {
-        await scope.waits.released(new Promise<void>((resume) => (demand.onUse = resume)));
+      // A query has delayed this wait in the run that has stored it, so it does so in each run.
+      for (let change; (change = demand && scope.waits.heldBack(demand));) {
+        await change;
         await this.#order.turn(position);
       }
-      scope.failed.delete(name);
+      if (stepName !== undefined) scope.failed.delete(stepName);
       return { step, at: records.indexOf(step.name) };
     } catch (error) {
       // The handler can end before it has awaited this call.
       if (demand ? error instanceof LeaseLost : this.#refusal) expectRejection(error);
       // This also keeps a loop that catches everything from blocking the event loop.
-      await this.#order.turn();
-      scope.failed.delete(name);
-      if (!demand) scope.failed.add(name);
-      for (const each of [name, ...records]) this.#names.delete(each);
+      if (!this.#ending?.takePromptFailure()) await this.#order.turn();
+      if (stepName !== undefined) {
+        scope.failed.delete(stepName);
+        scope.failed.add(stepName);
+      }
+      this.#names.free(taken);
       throw error;
     } finally {
-      await scope.waits.beforeResult();
       this.#order.round += 1;
       scope.waits.release();
     }
@@ -410,8 +472,8 @@ export class Steps {
     this.#runningCalls += 1;
     let value;
     try {
-      const frame = call.scope ? frames.duetAwaitsScope : frames.duetAwaitsStep;
-      value = await frame(this.#storage ? this.#storage.run(call, work) : work());
+      const run = (): unknown => (this.#storage ? this.#storage.run(call, work) : work());
+      value = await (call.scope ? this.#runScope(call.scope, run) : run());
     } finally {
       if (call.scope) await this.#finishRunning(call.scope);
       call.scope?.waits.close();
@@ -473,19 +535,13 @@ function wokenBy(steps: Step[]): string | undefined {
   return begun.length === 1 ? lastWaits(steps)[0]?.name : undefined;
 }
 
-/** Returns the earliest finished record that has one of these names. */
-function finished(steps: Step[], names: string[]): Step | undefined {
-  return steps.find(({ name, state }) => state !== "waiting" && names.includes(name));
-}
-
-function waitOf(base: string, { name, signal, children, seconds = Infinity }: Member): Wait {
+function waitOf(name: string, { signal, children, seconds = Infinity }: Member): Wait {
   return {
-    name: base + name,
+    name,
     signal,
     children: children && JSON.stringify([...new Set(children)]),
     // A handler that computes the time until a date gets a negative one in its next run.
     timeoutMs: seconds === Infinity ? undefined : Math.round(Math.max(seconds, 0) * 1000),
-    isRaced: name !== "",
   };
 }
 

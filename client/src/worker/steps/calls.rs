@@ -8,7 +8,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task;
 use tokio::time::Instant;
 
-use super::names::Names;
+use super::names::{Names, WaitNames};
 use super::records::{Commit, Record, Records, WaitOptions};
 use crate::Error;
 use crate::lock::lock;
@@ -49,20 +49,6 @@ pub enum Kind {
     Race(Vec<(String, WaitOptions)>),
 }
 
-impl Kind {
-    /// Returns the stored names and the options of the waits of a call with this name.
-    pub fn waits(&self, name: &str) -> Vec<(String, &WaitOptions)> {
-        match self {
-            Kind::Step => Vec::new(),
-            Kind::Wait(options) => vec![(name.to_owned(), options)],
-            Kind::Race(members) => members
-                .iter()
-                .map(|(member, options)| (format!("{name}/{member}"), options))
-                .collect(),
-        }
-    }
-}
-
 /// The progress of a call.
 #[derive(Debug)]
 pub enum Stage {
@@ -93,7 +79,14 @@ pub enum Interest {
 /// A step or wait that has not returned.
 #[derive(Debug)]
 pub struct Call {
+    /// The stored name of a step, or the name of a wait without its prefix and its number.
     pub name: String,
+    /// A wait gets its names once the records are read.
+    pub wait_names: WaitNames,
+    /// The number of calls that had returned when it began.
+    pub round: u64,
+    /// The task that has polled it last.
+    pub task: Option<task::Id>,
     pub kind: Kind,
     pub stage: Stage,
     pub interest: Interest,
@@ -116,14 +109,32 @@ impl Call {
         !matches!(self.kind, Kind::Step)
     }
 
+    /// Returns the stored names and the options of its waits.
+    pub fn waits(&self) -> impl Iterator<Item = (&String, &WaitOptions)> {
+        let options = match &self.kind {
+            Kind::Step => Vec::new(),
+            Kind::Wait(options) => vec![options],
+            Kind::Race(members) => members.iter().map(|(_, options)| options).collect(),
+        };
+        self.wait_names.records.iter().zip(options)
+    }
+
     /// Returns the position and the record of its result. In a race, the earliest one counts.
     pub fn finished<'r>(&self, records: &'r Records) -> Option<&'r (usize, Record)> {
-        let Kind::Race(_) = self.kind else {
-            return records.finished(&self.name, self.is_wait());
-        };
-        let members = self.kind.waits(&self.name).into_iter();
-        let finished = members.filter_map(|(name, _)| records.finished(&name, true));
+        if !self.is_wait() {
+            return records.finished(&self.name, false);
+        }
+        let members = self.wait_names.records.iter();
+        let finished = members.filter_map(|name| records.finished(name, true));
         finished.min_by_key(|(position, _)| *position)
+    }
+
+    fn name_waits(&mut self, names: &mut Names, records: &Records) {
+        self.wait_names = match &self.kind {
+            Kind::Step => return,
+            Kind::Wait(_) => names.take_for_wait(&self.name, records),
+            Kind::Race(members) => names.take_for_race(&self.name, members, records),
+        };
     }
 
     /// Lets a step begin its work. The next probe wakes it.
@@ -150,6 +161,10 @@ pub struct State {
     pub is_reacting: bool,
     /// True if the handler has ended with a failure.
     pub has_failed: bool,
+    /// The number of calls that have returned.
+    pub round: u64,
+    /// The task of the call that has returned last.
+    pub returned_to: Option<task::Id>,
     pub handler_task: Option<task::Id>,
     /// The last time at which a spawned task has made a call or got a result.
     pub spawned_active_at: Option<Instant>,
@@ -163,6 +178,14 @@ pub struct State {
 }
 
 impl State {
+    /// Sets the records of earlier runs, and names the pending waits in the order of their calls.
+    pub fn set_records(&mut self, records: Records) {
+        for call in self.pending.values_mut() {
+            call.name_waits(&mut self.names, &records);
+        }
+        self.records = Some(records);
+    }
+
     fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
@@ -197,18 +220,15 @@ impl Calls {
     /// Adds a call under the first free name.
     pub fn register(&self, base: &str, kind: Kind) -> Handle<'_> {
         let state = &mut *self.lock();
-        let is_stored = |name: &String| {
-            let mut waits = kind.waits(name).into_iter();
-            let records = state.records.as_ref();
-            records.is_some_and(|records| waits.any(|(name, _)| records.contains(&name)))
-        };
         let name = match kind {
             Kind::Step => state.names.take_for_step(base),
-            Kind::Wait(_) => state.names.take_for_wait(base, is_stored),
-            Kind::Race(_) => state.names.take_for_race(base, is_stored),
+            Kind::Wait(_) | Kind::Race(_) => base.to_owned(),
         };
-        let call = Call {
+        let mut call = Call {
             name: name.clone(),
+            wait_names: WaitNames::default(),
+            round: state.round,
+            task: task::try_id(),
             kind,
             stage: Stage::New,
             interest: Interest::Awaited,
@@ -218,6 +238,9 @@ impl Calls {
             waker: Waker::noop().clone(),
             reply: None,
         };
+        if let Some(records) = &state.records {
+            call.name_waits(&mut state.names, records);
+        }
         let id = state.next_number();
         state.pending.insert(id, call);
         state.note_activity();
@@ -244,7 +267,7 @@ impl Handle<'_> {
         let is_spawned = task::try_id() != state.handler_task;
         let call = self.call(state);
         call.waker.clone_from(context.waker());
-        call.is_spawned = is_spawned;
+        (call.is_spawned, call.task) = (is_spawned, task::try_id());
         match std::mem::replace(&mut call.interest, Interest::Awaited) {
             Interest::Ignored => self.calls.note_change(state),
             Interest::Unknown if is_spawned => self.calls.changed.notify_one(),
@@ -259,6 +282,14 @@ impl Handle<'_> {
         let reply = self.call(state).reply.take();
         state.is_reacting |= matches!(reply, Some(Ok(Some(_))));
         reply.map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// Returns the position of the member of a race that has this record.
+    pub fn member_with(&self, record: &Record) -> usize {
+        let state = &mut *self.calls.lock();
+        let mut names = self.call(state).wait_names.records.iter();
+        let position = names.position(|name| *name == record.name);
+        position.expect("a race gets the record of one of its members")
     }
 
     /// Queues a step whose work has ended.
@@ -286,10 +317,13 @@ impl Drop for Handle<'_> {
         // reason, such as a timer, may succeed in the next run, like a failed one.
         let has_lost = !matches!(call.stage, Stage::Returning)
             && (state.is_reacting || call.interest == Interest::Ignored);
-        if call.keeps_name {
+        if call.is_wait() {
+            if !call.keeps_name {
+                let taken = call.wait_names.taken.iter();
+                taken.for_each(|name| state.names.free(name));
+            }
+        } else if call.keeps_name {
             state.names.keep(&call.name);
-        } else if call.is_wait() {
-            state.names.free(&call.name);
         } else if has_lost {
             state.names.free_lost(&call.name);
         } else {

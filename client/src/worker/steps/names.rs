@@ -2,6 +2,25 @@
 
 use std::collections::HashSet;
 
+use super::records::{Records, SIGNALLED, WaitOptions};
+
+/// The names of a wait or a race.
+#[derive(Debug, Default)]
+pub struct WaitNames {
+    /// No other call gets these names.
+    pub taken: Vec<String>,
+    /// The name of the record of each member. A wait has one member.
+    pub records: Vec<String>,
+}
+
+/// A stored wait that a race has adopted, and that has finished after the winner.
+#[derive(Debug)]
+struct LateWait {
+    base: String,
+    name: String,
+    is_signalled: bool,
+}
+
 /// The names that one run has used.
 #[derive(Debug, Default)]
 pub struct Names {
@@ -12,6 +31,7 @@ pub struct Names {
     failed: Vec<String>,
     /// The steps that have lost a race and have not succeeded since, the latest last.
     lost: Vec<String>,
+    late: Vec<LateWait>,
 }
 
 impl Names {
@@ -21,21 +41,102 @@ impl Names {
         name
     }
 
+    pub fn take_for_wait(&mut self, base: &str, records: &Records) -> WaitNames {
+        let name = self.take_next(base, |name| records.contains(name));
+        let late = self.late_for(base, &name, false, records);
+        let record = late.map_or_else(|| name.clone(), |at| self.late.remove(at).name);
+        WaitNames {
+            taken: vec![name],
+            records: vec![record],
+        }
+    }
+
+    /// Names the members after the race, unless an earlier run has stored them as single waits.
+    pub fn take_for_race(
+        &mut self,
+        base: &str,
+        members: &[(String, WaitOptions)],
+        records: &Records,
+    ) -> WaitNames {
+        let below = |race: &str| -> Vec<String> {
+            let names = members.iter().map(|(member, _)| format!("{race}/{member}"));
+            names.collect()
+        };
+        let is_stored = |race: &str| below(race).iter().any(|name| records.contains(name));
+        let race = self.take_next(base, is_stored);
+        self.races.insert(race.clone());
+        let adopted = match is_stored(&race) {
+            true => None,
+            false => self.adopt(members, records),
+        };
+        let mut names = adopted.unwrap_or_else(|| WaitNames {
+            taken: Vec::new(),
+            records: below(&race),
+        });
+        names.taken.push(race);
+        names
+    }
+
+    /// Takes the names that the members would have as single waits, if any of those is stored.
+    fn adopt(&mut self, members: &[(String, WaitOptions)], records: &Records) -> Option<WaitNames> {
+        let bases: Vec<String> = members.iter().map(|(_, wait)| wait.base_name()).collect();
+        let take = |base: &String| self.take_next(base, |name| records.contains(name));
+        let taken: Vec<String> = bases.iter().map(take).collect();
+        let has_begun = taken.iter().any(|name| records.contains(name));
+        let mut adopted = taken.clone();
+        for (base, name) in bases.iter().zip(&mut adopted) {
+            if let Some(at) = self.late_for(base, name, has_begun, records) {
+                *name = self.late.remove(at).name;
+            }
+        }
+        if !has_begun && adopted == taken {
+            taken.iter().for_each(|name| self.free(name));
+            return None;
+        }
+        let finished = bases.into_iter().zip(&adopted);
+        let finished =
+            finished.filter_map(|(base, name)| Some((base, records.finished(name, true)?)));
+        let mut finished: Vec<_> = finished.collect();
+        finished.sort_by_key(|(_, (position, _))| *position);
+        for (base, (_, record)) in finished.into_iter().skip(1) {
+            self.late.push(LateWait {
+                base,
+                name: record.name.clone(),
+                is_signalled: record.state == SIGNALLED,
+            });
+        }
+        Some(WaitNames {
+            taken,
+            records: adopted,
+        })
+    }
+
+    /// Returns the position of the late wait that replaces the wait `name`. A signal goes to the
+    /// next wait for it. Any other result goes only to a stored race that has shared the wait.
+    fn late_for(
+        &self,
+        base: &str,
+        name: &str,
+        has_begun: bool,
+        records: &Records,
+    ) -> Option<usize> {
+        if records.finished(name, true).is_some() {
+            return None;
+        }
+        let is_shared = has_begun && !records.contains(name);
+        let fits = |late: &LateWait| late.base == base && (late.is_signalled || is_shared);
+        self.late.iter().position(fits)
+    }
+
     /// Puts the latest failed step in front, because a run in which it succeeds may skip the wait.
-    pub fn take_for_wait(&mut self, base: &str, is_stored: impl Fn(&String) -> bool) -> String {
+    fn take_next(&mut self, base: &str, is_stored: impl Fn(&str) -> bool) -> String {
         let under = |step: &String| self.first_free(&format!("{step}/{base}"));
-        // Released SDKs count a step that has lost a race as failed.
-        let begun = self.lost.iter().rev().map(under).find(is_stored);
+        // The SDK of f516a101 has counted a step that has lost a race as failed.
+        let mut under_lost = self.lost.iter().rev().map(under);
+        let begun = under_lost.find(|name| is_stored(name));
         let name = begun.or_else(|| self.failed.last().map(under));
         let name = name.unwrap_or_else(|| self.first_free(base));
         self.taken.insert(name.clone());
-        name
-    }
-
-    /// Same as [`Names::take_for_wait`], but the race also has all names below its own.
-    pub fn take_for_race(&mut self, base: &str, is_stored: impl Fn(&String) -> bool) -> String {
-        let name = self.take_for_wait(base, is_stored);
-        self.races.insert(name.clone());
         name
     }
 

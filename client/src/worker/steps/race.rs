@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::calls::{Kind, WaitError};
-use super::records::{JOINED, Record, SIGNALLED, WaitOptions};
+use super::records::{JOIN, JOINED, Record, SIGNALLED, TIMED_OUT, WaitOptions};
 use super::{Signal, Steps, parse, results_of};
 use crate::Error;
 use crate::worker::children::Child;
@@ -73,17 +73,16 @@ impl Steps {
     ) -> Result<RaceWinner, WaitError> {
         let call = self.call(&format!("race:{name}"), Kind::Race(waits(name, members)?))?;
         let winner = self.record(&call).await.and_then(|record| {
-            // The stored name is that of the race, a slash, and that of the member.
-            let name = record.name[call.name.len() + 1..].to_owned();
-            let children = match members.iter().find(|(own, _)| *own == name) {
-                Some((_, RaceMember::Children(children))) => {
+            let (name, member) = winner(members, call.member_with(&record), &record)?;
+            let children = match member {
+                RaceMember::Children(children) => {
                     results_of::<IgnoredAny>(children, &record)?;
                     children.to_vec()
                 }
                 _ => Vec::new(),
             };
             Ok(RaceWinner {
-                name,
+                name: name.to_owned(),
                 children,
                 record,
             })
@@ -94,6 +93,24 @@ impl Steps {
             false => winner,
         }
     }
+}
+
+/// Returns the member that wins by the record of the member at this position.
+///
+/// An adopted wait can have a timeout of its own, for which the first sleep of the race stands.
+fn winner<'a>(
+    members: &[(&'a str, RaceMember<'a>)],
+    position: usize,
+    record: &Record,
+) -> Result<(&'a str, RaceMember<'a>), WaitError> {
+    let awaited = match members[position].1 {
+        RaceMember::Signal(signal) if record.state == TIMED_OUT => signal,
+        RaceMember::Children(_) if record.state == TIMED_OUT => JOIN,
+        _ => return Ok(members[position]),
+    };
+    let mut members = members.iter().copied();
+    let sleep = members.find(|(_, member)| matches!(member, RaceMember::Sleep(_)));
+    sleep.ok_or_else(|| WaitError::TimedOut(awaited.to_owned()))
 }
 
 /// Checks the members of a race, and returns their names and waits.

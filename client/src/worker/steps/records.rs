@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::SqlRequest;
 use api::workers::SqlStatement;
-use released::{ErrorCode, SqlState};
+use released::ErrorCode;
 use serde_json::Value;
 
 use crate::send::Commits;
@@ -18,6 +18,8 @@ use crate::worker::results::rows;
 use crate::worker::write::{Write, literal, qualified};
 use crate::{Error, RequestOptions};
 
+/// The name of the wait of a join.
+pub const JOIN: &str = "join";
 const DONE: &str = "done";
 pub const SIGNALLED: &str = "signalled";
 pub const JOINED: &str = "joined";
@@ -158,6 +160,15 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
+    /// Returns the name of such a wait, without its prefix and its number.
+    pub fn base_name(&self) -> String {
+        match (&self.signal, &self.children) {
+            (Some(signal), _) => format!("wait:{signal}"),
+            (None, Some(_)) => JOIN.to_owned(),
+            (None, None) => "sleep".to_owned(),
+        }
+    }
+
     pub fn of_signal(signal: &str, timeout: Option<Duration>) -> WaitOptions {
         WaitOptions {
             signal: Some(signal.to_owned()),
@@ -189,35 +200,16 @@ impl WaitOptions {
 pub struct Wait {
     pub name: String,
     pub options: WaitOptions,
-    /// True if an earlier run has stored it.
-    pub has_begun: bool,
 }
 
 /// Returns the record of the wait that has finished first, or else one that is still waiting.
 pub async fn wait(lease: &Lease, waits: &[Wait]) -> Result<Record, Error> {
-    match send_waits(lease, waits).await {
-        Err(error) if waits.len() > 1 && needs_upgrade(&error) => {
-            let at = waits.iter().position(|wait| wait.has_begun).unwrap_or(0);
-            send_waits(lease, &waits[at..=at]).await
-        }
-        sent => sent,
-    }
-}
-
-/// Returns true for the errors of a cluster in which a node takes only one wait at a time.
-fn needs_upgrade(error: &Error) -> bool {
-    let state = error.received().and_then(|error| error.sqlstate.as_deref());
-    state.and_then(SqlState::from_str_opt) == Some(SqlState::SyntaxError)
-        || error.code() == Some(ErrorCode::Conflict)
-}
-
-async fn send_waits(lease: &Lease, waits: &[Wait]) -> Result<Record, Error> {
     let (mut clauses, mut params) = (Vec::new(), Vec::new());
     let mut bind = |value: Value| {
         params.push(value);
         format!("${}", params.len() + 1)
     };
-    for Wait { name, options, .. } in waits {
+    for Wait { name, options } in waits {
         let name = bind(name.as_str().into());
         let (option, value) = match options.children.clone() {
             Some(names) => ("children", bind(Value::from(names).to_string().into())),

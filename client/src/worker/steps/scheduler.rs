@@ -6,7 +6,7 @@
 //! 2. It lets the new steps begin.
 //! 3. It commits the step whose work has ended first, or returns its failure. The loser of a race
 //!    is dropped before its turn, so it is not stored, and its name is free again in each run.
-//! 4. If no step runs, it sends all waits in one WAIT.
+//! 4. If no step runs, it sends all waits in one WAIT, unless one conflicts with a leftover wait.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -17,11 +17,13 @@ use released::ErrorCode;
 use tokio::time::timeout;
 
 use super::calls::{Call, Calls, Stage, State, WaitError, handler_ended};
+use super::leftovers;
 use super::polling::probe;
 use super::records::{self, Commit, Record, Records, WAITING, Wait, WaitOptions};
 use crate::Error;
 use crate::lock::lock;
 use crate::send::Commits;
+use crate::worker::failure::Failure;
 use crate::worker::lease::{Lease, Writes};
 
 /// Time between two probes while steps hold up another call. No event shows that a handler has
@@ -61,7 +63,7 @@ impl<'a> Scheduler<'a> {
             match self.decide(is_stopping()) {
                 Action::Probe => {}
                 Action::Read(id) => match Records::read(self.lease).await {
-                    Ok(records) => self.calls.lock().records = Some(records),
+                    Ok(records) => self.calls.lock().set_records(records),
                     Err(error) => self.fail(id, error),
                 },
                 Action::Commit(id, name, step) => self.commit(id, name, step).await,
@@ -111,9 +113,27 @@ impl<'a> Scheduler<'a> {
         match first_new {
             None if !state.has_failed => Action::Pause(Duration::MAX),
             _ if is_running => Action::Pause(PROBE_INTERVAL),
-            Some(id) if !has_new_step => Action::Wait(id, waits(state)),
+            Some(id) if !has_new_step => self.wait_or_fail(id, state),
             _ => Action::End,
         }
+    }
+
+    fn wait_or_fail(&self, id: u64, state: &mut State) -> Action {
+        if let Some((later, error)) = leftovers::conflict(state) {
+            self.lease
+                .note_incurable(&Failure::Error(error.to_string()));
+            if let Some(call) = state.pending.get_mut(&later) {
+                call.finish(Err(error.into()));
+            }
+            return Action::Probe;
+        }
+        if leftovers::only_other_tasks_wait(state) {
+            tracing::warn!(
+                lease = self.lease.id,
+                "job waits only for spawned tasks; if they have lost a race, use `job.race`"
+            );
+        }
+        Action::Wait(id, waits(state))
     }
 
     /// Returns the error for a new step or wait of a job that is cancelled or over.
@@ -203,6 +223,7 @@ fn return_stored(state: &mut State) -> bool {
     };
     call.keeps_name = true;
     call.finish(Ok(Some(record.clone())));
+    (state.round, state.returned_to) = (state.round + 1, call.task);
     if call.is_wait() {
         // The same WAIT has stored the other waits. A later one must not get their deadlines.
         awaited(state).for_each(|(_, call)| call.keeps_name |= call.is_wait());
@@ -231,13 +252,11 @@ fn waits(state: &State) -> Vec<Wait> {
     let skipped = undecided.filter(|name| state.names.is_skipped(name));
     // A stored wait keeps its signal, its children and its deadline, whatever the options are.
     let any_options = WaitOptions::of_sleep(Duration::ZERO);
-    let skipped = skipped.map(|name| (name.clone(), &any_options));
+    let skipped = skipped.map(|name| (name, &any_options));
     let is_due = |call: &&Call| call.is_awaited() && matches!(call.stage, Stage::New);
-    let called = state.pending.values().filter(is_due);
-    let called = called.flat_map(|call| call.kind.waits(&call.name));
-    let wait = |(name, options): (String, &WaitOptions)| Wait {
-        has_begun: records.is_some_and(|records| records.contains(&name)),
-        name,
+    let called = state.pending.values().filter(is_due).flat_map(Call::waits);
+    let wait = |(name, options): (&String, &WaitOptions)| Wait {
+        name: name.clone(),
         options: options.clone(),
     };
     skipped.chain(called).map(wait).collect()

@@ -105,16 +105,12 @@ async def race(job: AsyncJob) -> None:
         has_offer.set()
 
     await asyncio.gather(offer("slow"), offer("fast"))
-    approval = asyncio.ensure_future(job.wait_for("approval"))
-    while not approval.done():
-        change = asyncio.ensure_future(job.wait_for("change"))
-        limit = asyncio.ensure_future(job.sleep(DAY))
-        await asyncio.wait([approval, change, limit], return_when=asyncio.FIRST_COMPLETED)
-        limit.cancel()
-        if not change.cancel():
-            text = change.result()
-            order.append(await job.step("change", lambda text=text: note(job, text)))
-    note(job, " ".join([*order, approval.result()]))
+    # The stored job has raced these waits with `asyncio.wait`.
+    members = {name: {"signal": name} for name in ["approval", "change"]}
+    members["late"] = {"seconds": DAY}
+    while (winner := await job.race("decision", members)).name == "change":
+        order.append(await job.step("change", lambda text=winner.value.value: note(job, text)))
+    note(job, " ".join([*order, winner.value.value]))
 
 
 async def both(job: AsyncJob) -> None:
@@ -123,13 +119,10 @@ async def both(job: AsyncJob) -> None:
 
 
 async def native(job: AsyncJob) -> None:
-    """Races without `job.race`. The stored race is open in one job, and decided in the other."""
-    waits = [job.wait_for("yes"), job.wait_for("no"), job.sleep(DAY)]
-    tasks = [asyncio.ensure_future(wait) for wait in waits]
-    [winner], losers = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    for loser in losers:
-        loser.cancel()
-    text = await job.step("choose", lambda: note(job, f"{job.key} {winner.result()}"))
+    """The stored jobs have used `asyncio.wait`. It is open in one, and decided in the other."""
+    members = {"yes": {"signal": "yes"}, "no": {"signal": "no"}, "late": {"seconds": DAY}}
+    _, winner = await job.race("choice", members)
+    text = await job.step("choose", lambda: note(job, f"{job.key} {winner.value}"))
     note(job, f"{text} {await job.wait_for('yes')}")
 
 

@@ -2,7 +2,6 @@
 //!
 //! make.py has stored the jobs of [`begin`], and [`finish`] finishes them.
 
-use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -106,6 +105,7 @@ async fn join(job: &Job) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The stored job has raced these waits with `select!`.
 async fn race(job: &Job) -> Result<(), Failure> {
     let (order, offered) = (&Mutex::new(Vec::new()), &Notify::new());
     let offer = |name: &'static str| async move {
@@ -122,15 +122,18 @@ async fn race(job: &Job) -> Result<(), Failure> {
     };
     tokio::try_join!(offer("slow"), offer("fast"))?;
     let mut order = order.lock().unwrap().clone();
-    let mut approval = pin!(job.wait_for::<String>("approval", None));
+    let members = [
+        ("approval", Signal("approval")),
+        ("change", Signal("change")),
+        ("late", Sleep(DAY)),
+    ];
     let approval = loop {
-        let change = tokio::select! {
-            approval = &mut approval => break approval?,
-            change = job.wait_for::<String>("change", None) => change?,
-            // sleep: it loses every race.
-            _ = job.sleep(DAY) => return Err("a day has passed".into()),
-        };
-        order.push(job.step("change", async { Ok(note(job, change)) }).await?);
+        let winner = job.race("decision", &members).await?;
+        let text = winner.signal::<String>()?.value;
+        if winner.name == "approval" {
+            break text;
+        }
+        order.push(job.step("change", async { Ok(note(job, text)) }).await?);
     };
     note(job, format!("{} {approval}", order.join(" ")));
     Ok(())
@@ -143,15 +146,15 @@ async fn both(job: &Job) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Races without `Job::race`. The stored race is open in one job, and decided in the other.
+/// The stored jobs have raced with `select!`. That race is open in one, and decided in the other.
 async fn native(job: &Job) -> Result<(), Failure> {
-    let winner = tokio::select! {
-        biased;
-        yes = job.wait_for::<String>("yes", None) => yes?,
-        no = job.wait_for::<String>("no", None) => no?,
-        // sleep: it loses every race.
-        _ = job.sleep(DAY) => return Err("a day has passed".into()),
-    };
+    let members = [
+        ("yes", Signal("yes")),
+        ("no", Signal("no")),
+        ("late", Sleep(DAY)),
+    ];
+    let winner = job.race("choice", &members).await?;
+    let winner = winner.signal::<String>()?.value;
     let text = format!("{} {winner}", job.key.as_deref().ok_or("no key")?);
     let text = job.step("choose", async { Ok(note(job, text)) }).await?;
     let last = job.wait_for::<String>("yes", None).await?;

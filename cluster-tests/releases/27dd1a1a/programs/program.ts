@@ -104,14 +104,16 @@ async function race(job: Job): Promise<void> {
     onOffer();
   }
   await Promise.all([offer("slow"), offer("fast")]);
-  const approval = job.waitForSignal<string>("approval");
+  // The stored job has raced these waits with `Promise.race`.
+  const late = { seconds: DAY.timeoutSeconds };
+  const members = { approval: { signal: "approval" }, change: { signal: "change" }, late };
   for (;;) {
-    const change = job.waitFor<string>("change");
-    const first = await Promise.race([approval, change, job.sleep(DAY.timeoutSeconds)]);
-    if (typeof first !== "string") break;
-    order.push(await job.step("change", () => note(job, first)));
+    const winner = await job.race("decision", members);
+    assert(winner.name !== "late");
+    const text = String(winner.value.value);
+    if (winner.name === "approval") return void note(job, [...order, text].join(" "));
+    order.push(await job.step("change", () => note(job, text)));
   }
-  note(job, [...order, (await approval).value].join(" "));
 }
 
 async function both(job: Job): Promise<void> {
@@ -119,10 +121,15 @@ async function both(job: Job): Promise<void> {
   note(job, choices.join(" "));
 }
 
-/** Races without `job.race`. The stored race is open in one job, and decided in the other. */
+/** The stored jobs have used `Promise.race`. That race is open in one, and decided in the other. */
 async function native(job: Job): Promise<void> {
-  const waits = [job.waitFor<string>("yes"), job.waitFor<string>("no")];
-  const winner = await Promise.race([...waits, job.sleep(DAY.timeoutSeconds)]);
+  const late = { seconds: DAY.timeoutSeconds };
+  const { value } = await job.race("choice", {
+    yes: { signal: "yes" },
+    no: { signal: "no" },
+    late,
+  });
+  const winner = String(value?.value);
   const text = await job.step("choose", () => note(job, `${job.key} ${winner}`));
   note(job, `${text} ${await job.waitFor<string>("yes")}`);
 }

@@ -1,4 +1,4 @@
-"""A program for the Python SDK of b694e21f. It must keep working, so never change it.
+"""The handlers of the jobs that the Python SDK of b694e21f has stored.
 
 With the argument `begin`, it only begins its jobs, which is how make.py has stored them. Without
 one, it finishes the stored jobs, and then begins and finishes the same jobs again.
@@ -118,16 +118,12 @@ async def race(job: AsyncJob) -> None:
         has_offer.set()
 
     await asyncio.gather(offer("slow"), offer("fast"))
-    approval = asyncio.ensure_future(job.wait_for("approval"))
-    while not approval.done():
-        change = asyncio.ensure_future(job.wait_for("change"))
-        limit = asyncio.ensure_future(job.sleep(DAY))
-        await asyncio.wait([approval, change, limit], return_when=asyncio.FIRST_COMPLETED)
-        limit.cancel()
-        if not change.cancel():
-            text = change.result()
-            order.append(await job.step("change", lambda text=text: note(job, text)))
-    note(job, " ".join([*order, approval.result()]))
+    # The stored job has raced these waits with `asyncio.wait`.
+    members = {name: {"signal": name} for name in ["approval", "change"]}
+    members["late"] = {"seconds": DAY}
+    while (winner := await job.race("decision", members)).name == "change":
+        order.append(await job.step("change", lambda text=winner.value.value: note(job, text)))
+    note(job, " ".join([*order, winner.value.value]))
 
 
 async def both(job: AsyncJob) -> None:

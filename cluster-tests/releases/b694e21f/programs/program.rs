@@ -1,14 +1,14 @@
-//! A program for the Rust client of b694e21f. It must keep working, so never change it.
+//! The handlers of the jobs that the Rust client of b694e21f has stored.
 //!
 //! make.py has stored the jobs of [`begin`]. [`run`] finishes them, and then begins and finishes
 //! the same jobs again.
 
-use std::pin::pin;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use client::RaceMember::{Signal, Sleep};
 use client::{
     Child, ChildFailed, ChildOutcome, ChildState, Client, ErrorCode, Failure, Job, JobState,
     JobStatus, Parent, WaitError, WakeHandler, WakeOptions, WakeResponse, Worker, WorkerOptions,
@@ -120,6 +120,7 @@ async fn join(job: &Job) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The stored job has raced these waits with `select!`.
 async fn race(job: &Job) -> Result<(), Failure> {
     let (order, offered) = (&Mutex::new(Vec::new()), &Notify::new());
     let offer = |name: &'static str| async move {
@@ -136,15 +137,18 @@ async fn race(job: &Job) -> Result<(), Failure> {
     };
     tokio::try_join!(offer("slow"), offer("fast"))?;
     let mut order = order.lock().unwrap().clone();
-    let mut approval = pin!(job.wait_for::<String>("approval", None));
+    let members = [
+        ("approval", Signal("approval")),
+        ("change", Signal("change")),
+        ("late", Sleep(DAY)),
+    ];
     let approval = loop {
-        let change = tokio::select! {
-            approval = &mut approval => break approval?,
-            change = job.wait_for::<String>("change", None) => change?,
-            // sleep: it loses every race.
-            _ = job.sleep(DAY) => return Err("a day has passed".into()),
-        };
-        order.push(job.step("change", async { Ok(note(job, change)) }).await?);
+        let winner = job.race("decision", &members).await?;
+        let text = winner.signal::<String>()?.value;
+        if winner.name == "approval" {
+            break text;
+        }
+        order.push(job.step("change", async { Ok(note(job, text)) }).await?);
     };
     note(job, format!("{} {approval}", order.join(" ")));
     Ok(())

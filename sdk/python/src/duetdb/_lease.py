@@ -29,6 +29,7 @@ T = TypeVar("T")
 log = logging.getLogger("duetdb")
 
 LOST = "the worker no longer holds the message"
+WAITS = "the job waits, and its handler will be called again"
 
 _BACKOFF_MAX_SECONDS = 300
 # The longest delay that the server takes.
@@ -58,7 +59,7 @@ class Lease:
         self.id: str = delivery["lease_id"]
         self.message: dict[str, Any] = delivery["messages"][0]
         position = self.message.get("schema")
-        #: The columns that the row had when it was written. Older nodes do not send them.
+        #: The columns that the row had when it was written, if the worker may read its table.
         self.columns: list[dict[str, Any]] | None = (
             None if position is None else delivery["schemas"][position]
         )
@@ -78,6 +79,8 @@ class Lease:
         self.is_cancelled = False
         #: True once a WAIT has let the message go.
         self.is_waiting = False
+        #: The job's methods raise this once the run has to end, although the lease lasts.
+        self.ending: BaseException | None = None
         #: Done when the job waits, or when the grace time of its cancel is over.
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.has_wait_in_flight = False
@@ -111,8 +114,10 @@ class Lease:
     def check(self) -> None:
         """Raises Waiting or LeaseLost if the handler can no longer use its job."""
         if self.is_waiting:
-            raise Waiting("the job waits, and its handler will be called again")
+            raise Waiting(WAITS)
         self.writes.check()
+        if self.ending:
+            raise self.ending
 
     def end_handler(self, reason: str) -> None:
         """Lets the handler's requests raise LeaseLost with this text, also those in flight."""
@@ -194,8 +199,7 @@ class Lease:
 
     async def commit_step(self, name: str, result: str, writes: Writes) -> None:
         """Commits the writes of a step together with its result, which is JSON."""
-        # The field is there once all nodes take notes.
-        if writes.note and self.message.get("step_notes"):
+        if writes.note:
             step = self._own("STEP", " NAME $2 RESULT $3 NOTE $4", name, result, writes.note)
         else:
             step = self._own("STEP", " NAME $2 RESULT $3", name, result)
@@ -218,16 +222,6 @@ class Lease:
 
         `waits` has the options of each wait by its name.
         """
-        try:
-            return await self._wait(waits)
-        except Error as error:
-            is_older = error.code == "INVALID_SQL" or error.reason == "UPGRADE_PENDING"
-            if len(waits) == 1 or not is_older:
-                raise
-        # Older nodes take one wait at a time.
-        return await self._wait(dict(islice(waits.items(), 1)))
-
-    async def _wait(self, waits: Mapping[str, Mapping[str, object]]) -> Row:
         clauses: list[str] = []
         params: list[object] = []
         for name, options in waits.items():

@@ -10,17 +10,21 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 
-from ._calls import Call, Wait, is_racing
+from ._calls import Call, Wait
 from ._errors import Waiting
-from ._lease import Lease, log
+from ._lease import Lease
 
 # asyncio cannot tell when all tasks wait. Each nested `gather` or `wait` takes up to three rounds.
 _REACTION_ROUNDS = 32
-# asyncio has no event for a task that is awaited again. This delays a result, but changes none.
-_LOSER_POLL_SECONDS = 0.05
-# If only losers with further code wait, the handler has this long to return or to make a call.
-# Then the job waits for them, because they can pass their results on without being awaited.
-_LEFT_SECONDS = 60
+# A wait that has outlived a result is held back this long. Otherwise a quick request of the handler
+# could end at the same moment as that wait, and would count as a reaction to it.
+_OUTLIVED_SECONDS = 0.05
+
+
+async def reaction() -> None:
+    """Lets the other tasks run until they wait for something else than each other."""
+    for _ in range(_REACTION_ROUNDS):
+        await asyncio.sleep(0)
 
 
 class Order:
@@ -41,9 +45,11 @@ class Order:
         self.changed = asyncio.Event()
         #: The number of results that it has returned.
         self.round = 0
+        #: The number of running queries and downloads.
+        self.reads = 0
         #: The tasks of the pending steps, by their names.
         self.step_tasks: dict[str, asyncio.Task[object]] = {}
-        #: Those steps whose race a result has ended, or may end in the current reaction.
+        #: Those steps that are cancelled in reaction to a result, or may be in the current one.
         self.losers: set[str] = set()
         self._result_at = time.monotonic()
         self._positions: dict[str, int] = {}
@@ -55,9 +61,9 @@ class Order:
         return not self._pending
 
     def open_wait(self, name: str | None) -> Wait | None:
-        """Returns the pending wait with this record, unless it has lost."""
+        """Returns the pending wait with this record, unless it is dropped."""
         waits = (each for each in self._pending if isinstance(each, Wait) and name in each.names)
-        return next((each for each in waits if not each.has_lost()), None)
+        return next((each for each in waits if not each.is_dropped), None)
 
     def winner(self, call: Call) -> str | None:
         """Returns the name of the call's record that has finished first, if any has."""
@@ -80,29 +86,27 @@ class Order:
         finally:
             self._pending.remove(call)
             self.changed.set()
-            if self._lease.is_interrupted:
+            if self._lease.is_interrupted or isinstance(call.error, Waiting):
                 call.ignore_failure()
         if call.error:
             raise call.error
 
     async def _serve(self) -> None:
         while await self._settle():
-            calls = [each for each in self._pending if not each.has_lost()]
+            calls = [each for each in self._pending if not each.is_dropped]
             waits = [each for each in calls if isinstance(each, Wait)]
-            are_left = all(each.is_left() for each in waits) and not self._lease.is_interrupted
-            is_held = are_left and time.monotonic() < self._result_at + _LEFT_SECONDS
-            if finished := [each for each in calls if self.winner(each) is not None]:
-                await self._return(min(finished, key=self._position))
-            elif waits and not (is_held or self._is_busy()):
-                if are_left:
-                    log.warning(
-                        "the job waits for %r, which has lost a race; cancel it", waits[0].name
-                    )
+            outlived = [each for each in waits if each.round < self.round]
+            hold = self._result_at + _OUTLIVED_SECONDS - time.monotonic() if outlived else 0
+            finished = [each for each in calls if self.winner(each) is not None]
+            first = min(finished, key=self._position, default=None)
+            # A read has delayed such a wait in the run that has stored it, so it does in each run.
+            if first and not (self.reads and first in outlived):
+                await self._return(first)
+            elif waits and hold <= 0 and not self._is_busy():
                 await self._finish_one(waits)
             else:
-                has_losers = is_held or len(calls) < len(self._pending)
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_LOSER_POLL_SECONDS if has_losers else None):
+                    async with asyncio.timeout(hold if hold > 0 else None):
                         await self.changed.wait()
 
     def _position(self, call: Call) -> int:
@@ -111,26 +115,18 @@ class Order:
     async def _return(self, call: Call) -> None:
         self.round += 1
         self._result_at = time.monotonic()
-        # A raced task passes its cancel on to tasks of its own, as with `gather`.
         tasks = self.step_tasks.copy()
-        hidden = tasks.keys() - self.losers - self._racing_steps()
         self.losers |= tasks.keys()
         call.ended.set()
-        if self.losers:
+        if tasks:
             await self._settle()
-            self.losers -= self._racing_steps() | {
-                it for it in hidden if not tasks[it].cancelling()
-            }
-
-    def _racing_steps(self) -> set[str]:
-        return {name for name, task in self.step_tasks.copy().items() if is_racing(task)}
+            self.losers -= {name for name, task in tasks.items() if not task.cancelling()}
 
     async def _settle(self) -> bool:
         """Lets the handler react to its results so far. Returns true if calls are pending."""
         while self._pending:
             self.changed.clear()
-            for _ in range(_REACTION_ROUNDS):
-                await asyncio.sleep(0)
+            await reaction()
             if not self.changed.is_set():
                 return True
         return False
@@ -142,12 +138,7 @@ class Order:
             if was_locked or self.changed.is_set() or self._is_busy():
                 return
             try:
-                # The first wait gets a signal. An earlier one may have lost a race unnoticed.
-                await self._send(sorted(waits, key=self._age))
+                await self._send(waits)
             except (Exception, Waiting) as error:
                 for wait in waits:
-                    wait.error = error
-                    wait.ended.set()
-
-    def _age(self, wait: Wait) -> int:
-        return self.round - wait.round if wait.has_raced else 0
+                    wait.fail(error)

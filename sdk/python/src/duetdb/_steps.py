@@ -5,20 +5,21 @@ import inspect
 import math
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import partial
-from itertools import count
 from numbers import Real
 from typing import Any, NamedTuple, cast
 
 from ._calls import Call, Options, Wait
 from ._children import Child, names_of, results_of
-from ._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, WaitTimeout
+from ._errors import Cancelled, Error, LeaseLost, Reject, RetryLater, Waiting, WaitTimeout
 from ._handlers import HANDLER_RETURNED
 from ._json import dumps, json_text, loads, utf8
 from ._lease import Lease, log
+from ._leftovers import MARK, Ending, conflict_error
+from ._names import Names, WaitNames, base_of
 from ._order import Order
 from ._race import RaceMember, Winner, call_of, checked
 from ._values import Row
@@ -28,6 +29,8 @@ from ._writes import Writes
 RESULT_MAX_BYTES = 1024 * 1024
 # The steps of a failed handler have this long to commit. One may wait for the code that has failed.
 _FINISH_SECONDS = 60
+# The time that a handler has for its `except` and `finally` blocks, if a wait may be left over.
+_END_SECONDS = 60
 # The step with the time at which a job has first met the limit on unfinished descendants.
 _FULL_SINCE = "spawn:limit"
 # After this time such a job is given up, because its descendants may all be waiting parents.
@@ -83,26 +86,30 @@ class Steps:
         self._lease = lease
         self._loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
-        self._names: set[str] = set()
+        self._names = Names()
         # The thread that has first used each name of a step, or None once another one has too.
         self._threads: dict[str, int | None] = {}
         self._top = _Scope("", [], {})
-        self._names_lock = threading.Lock()
+        self._outcomes_lock = threading.Lock()
         self._running: set[Step] = set()
         # The running steps that can contain others. A wait ends them instead of awaiting them.
         self._containers: set[Step] = set()
         self._step_ended = asyncio.Event()
-        self._reads = 0
         # The finished records by their names, once those of earlier runs are read.
         self._stored: dict[str, Row] = {}
-        # Older nodes do not say whether there are any.
         self._has_read = lease.message.get("has_steps") is False
-        self._earlier_names: set[str] = set()
+        # The number of calls that wait for those records.
+        self._readers = 0
         # The waits at which an earlier run has ended, and which this one has not called.
         self._skipped: list[str] = []
         # The wait that has woken the job, if no other one can have, until this run finishes any.
         self._woken_by: str | None = None
-        self._order = Order(lease, lambda: bool(self._running or self._reads), self._send_waits)
+        self._order = Order(lease, self._is_busy, self._send_waits)
+        # The signals that leftover waits have taken, with the rounds that their results have begun.
+        self._taken_signals: dict[str, int] = {}
+        self._ending: Ending | None = None
+        self._end_timeout = asyncio.timeout(None)
+        self._is_threaded = False
         self._is_concurrent = False
         self._has_handler_failed = False
         #: True if no new step begins once the worker stops.
@@ -120,6 +127,37 @@ class Steps:
     def begin_handler(self) -> None:
         """Notes that the current thread or task is the handler's."""
         _current.set(_Caller(self._lease, self._lease.writes, self._top))
+        self._is_threaded = threading.get_ident() != self._loop_thread
+
+    async def run_handler(self, work: Awaitable[object]) -> object:
+        """Returns the handler's result. If a wait has outlived a result, the run ends here."""
+        lease, failure = self._lease, None
+        try:
+            async with self._end_timeout:
+                result = await work
+            if not lease.ending:
+                return result
+        except BaseException as error:
+            if not lease.ending or lease.writes.is_closed:
+                raise
+            failure = error
+        self._has_handler_failed = True
+        if not self._ending:
+            raise lease.ending
+        try:
+            listed = self._ending.waits_to_send(failure)
+        except RuntimeError as error:
+            lease.incurable.append(error)
+            raise
+        marks = {name for name in self._names.earlier if name.startswith(MARK)}
+        async with self._order.requests:
+            lease.ending = None
+            await self._send({name: it for name, it in listed.items() if name not in marks})
+        # A wait is over already, and the next run gets its result.
+        raise RetryLater(0)
+
+    def _is_busy(self) -> bool:
+        return bool(self._running or self._order.reads)
 
     async def finish_running(self) -> None:
         """Lets the running steps of a failed handler commit, and refuses other steps and waits."""
@@ -133,11 +171,11 @@ class Steps:
     @contextmanager
     def reading(self) -> Iterator[None]:
         """Holds new waits back during a read in the event loop, because a step may follow it."""
-        self._reads += 1
+        self._order.reads += 1
         try:
             yield
         finally:
-            self._reads -= 1
+            self._order.reads -= 1
             self._order.changed.set()
 
     def writes(self) -> Writes:
@@ -182,7 +220,7 @@ class Steps:
                 raise
             finally:
                 if prefix:
-                    self._free_names(prefix)
+                    self._names.free_under(prefix)
                 _close(step)
                 step.writes.discard()
                 running.discard(step)
@@ -202,7 +240,8 @@ class Steps:
             with span.active():
                 yield
         except BaseException as error:
-            if not (lease.is_waiting or lease.is_cancelled or isinstance(error, RetryLater)):
+            is_planned = isinstance(error, RetryLater | Waiting)
+            if not (lease.is_waiting or lease.is_cancelled or is_planned):
                 span.fail(type(error))
             raise
         finally:
@@ -264,22 +303,26 @@ class Steps:
             self._check_handler()
 
     async def _read(self) -> None:
-        """Reads the records of earlier runs, once."""
-        if not self._has_read:
-            async with self._order.requests:
-                if not self._has_read:
-                    self._note_earlier(await self._lease.steps())
-                    self._has_read = True
+        """Reads the records of earlier runs, once. The callers return in their order."""
+        if not self._has_read or self._readers:
+            self._readers += 1
+            try:
+                async with self._order.requests:
+                    if not self._has_read:
+                        self._note_earlier(await self._lease.steps())
+                        self._has_read = True
+            finally:
+                self._readers -= 1
         self._lease.check()
 
     def _note_earlier(self, records: dict[str, Row]) -> None:
-        self._earlier_names = set(records)
+        self._names.earlier = records
         ended = {call_of(name) for name, each in records.items() if each["state"] in _WAIT_ENDS}
         unfinished = set()
         for name, record in records.items():
             if record["state"] != "waiting":
                 self._stored[name] = record
-            elif call_of(name) not in ended:
+            elif call_of(name) not in ended and not name.startswith(MARK):
                 self._skipped.append(name)
                 unfinished.add(call_of(name))
             if record["state"] in _WAIT_ENDS:
@@ -324,7 +367,7 @@ class Steps:
         if not names:
             return []
         with self._fatal_limits():
-            _, record = await self._wait("join", {"": options})
+            _, record = await self._wait({"": options})
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the children of {record['name']!r} did not end in time")
         return results_of(names, record)
@@ -410,24 +453,28 @@ class Steps:
     async def signal(self, name: str, timeout: float | None) -> Signal:
         """Returns the next signal of this name, or raises WaitTimeout or Waiting."""
         _check_name(name)
-        _, record = await self._wait(f"wait:{name}", {"": {"signal": name, **_deadline(timeout)}})
+        _, record = await self._wait({"": {"signal": name, **_deadline(timeout)}})
         if record["state"] == "timed_out":
             raise WaitTimeout(f"the signal {name!r} did not arrive in time")
         return Signal(record["result"], record["sender"])
 
     async def sleep(self, seconds: float) -> None:
         """Returns if the sleep is over, and otherwise raises Waiting."""
-        await self._wait("sleep", {"": {"timeout_ms": _milliseconds("seconds", seconds)}})
+        await self._wait({"": {"timeout_ms": _milliseconds("seconds", seconds)}})
 
     async def race(self, name: str, members: Mapping[str, RaceMember]) -> Winner:
         """Returns the member that has finished first, or raises ChildFailed or Waiting."""
         _check_name(name)
         members = checked(members)
-        waits = {f"/{each}": _options(member) for each, member in members.items()}
+        waits = {each: _options(member) for each, member in members.items()}
         has_children = any("children" in each for each in members.values())
         with self._fatal_limits() if has_children else nullcontext():
-            suffix, record = await self._wait(f"race:{name}", waits)
-        winner = suffix.removeprefix("/")
+            winner, record = await self._wait(waits, name)
+        if record["state"] == "timed_out" and "seconds" not in members[winner]:
+            # An adopted wait can have a timeout of its own, for which the first time stands.
+            if not (timed := [each for each, member in members.items() if "seconds" in member]):
+                raise WaitTimeout(f"the wait {record['name']!r} has timed out")
+            winner = timed[0]
         match members[winner]:
             case {"signal": _}:
                 return Winner(winner, Signal(record["result"], record["sender"]))
@@ -446,55 +493,88 @@ class Steps:
             )
 
     def _note_outcome(self, scope: _Scope, name: str, has_failed: bool) -> None:
-        with self._names_lock:
+        with self._outcomes_lock:
             others = [each for each in scope.failed if each != name]
             scope.failed[:] = [*others, name] if has_failed else others
 
-    def _free_names(self, prefix: str) -> None:
-        with self._names_lock:
-            self._names -= {each for each in self._names.copy() if each.startswith(prefix)}
-
-    async def _wait(self, name: str, members: Options) -> tuple[str, Row]:
-        """Returns the member that has finished first, with its record.
-
-        Each member is stored under the name of the wait followed by its own, which can be empty.
-        """
-        scope = self._scope(name)
-        # A run in which the failed step succeeds may skip this wait.
-        # Released SDKs count the loser of a race as failed too.
-        begun = [
-            each
-            for each in scope.lost
-            if any(f"{each}/{name}{suffix}" in self._earlier_names for suffix in members)
-        ]
-        prefix = "".join(f"{each}/" for each in (begun or scope.failed)[-1:]) or scope.prefix
-        name = self._take_name(prefix + name)
-        options = {name + suffix: each for suffix, each in members.items()}
-        wait = Wait(name, options, self._order.round, self.owner())
+    async def _wait(self, members: Options, race: str | None = None) -> tuple[str, Row]:
+        """Returns the member that has finished first, with its record. A wait has one member."""
+        bases = {member: base_of(options) for member, options in members.items()}
+        name = bases[""] if race is None else f"race:{race}"
+        scope, round, owner = self._scope(name), self._order.round, self.owner()
+        await self._read()
+        names = self._take_names(scope, race, bases)
+        wait = Wait(dict(zip(names.records, members.values(), strict=True)), round, owner)
         try:
-            await self._read()
-            self._skipped = [each for each in self._skipped if each not in options]
+            own = {*names.taken, *names.records}
+            self._skipped = [each for each in self._skipped if each not in own]
+            missed = self._missed_signal(wait)
             if self._order.winner(wait) is None:
                 self._check_not_cancelled(name)
+                if missed:
+                    self._lease.ending = error = conflict_error(missed)
+                    self._lease.incurable.append(error)
+                    raise error
             await self._order.turn(wait)
-            winner = cast(str, self._order.winner(wait))
-            return winner.removeprefix(name), self._stored[winner]
         except BaseException as error:
             # The loser of a race keeps its name, or the next wait would get its deadline.
-            if not (isinstance(error, asyncio.CancelledError) and wait.round < self._order.round):
-                self._names.discard(wait.name)
+            if isinstance(error, asyncio.CancelledError) and round < self._order.round:
+                for each in self._left_with_signal(wait):
+                    self._names.pass_on(each, base_of(wait.options[each]))
+            else:
+                self._names.free(*names.taken)
             raise
+        winner = cast(str, self._order.winner(wait))
+        if round + 1 < self._order.round and winner in self._left_with_signal(wait):
+            self._taken_signals[wait.signals[winner]] = self._order.round
+        return list(members)[names.records.index(winner)], self._stored[winner]
+
+    def _take_names(self, scope: _Scope, race: str | None, bases: dict[str, str]) -> WaitNames:
+        def prefix(base: str, suffixes: Sequence[str]) -> str:
+            # The SDK of f516a101 has counted the loser of a race as failed.
+            begun = [
+                each
+                for each in scope.lost
+                if any(f"{each}/{base}{suffix}" in self._names.earlier for suffix in suffixes)
+            ]
+            # A run in which the failed step succeeds may skip this wait.
+            return "".join(f"{each}/" for each in (begun or scope.failed)[-1:]) or scope.prefix
+
+        if race is None:
+            return self._names.for_wait(prefix, bases[""])
+        return self._names.for_race(prefix, race, bases)
+
+    def _left_with_signal(self, wait: Wait) -> list[str]:
+        """Returns the names of its records that have got a signal while it was left over."""
+        left = (name for name in wait.signals if MARK + name in self._names.earlier)
+        return [name for name in left if self._names.earlier[name]["state"] == "signalled"]
+
+    def _missed_signal(self, wait: Wait) -> str | None:
+        """Returns a signal of this new wait that a leftover wait has taken."""
+        for signal in wait.signals.values():
+            # Code that reacts to a signal by waiting for it again has not missed it.
+            if self._taken_signals.get(signal) == wait.round:
+                del self._taken_signals[signal]
+        return next((it for it in wait.signals.values() if it in self._taken_signals), None)
 
     async def _send_waits(self, waits: list[Wait]) -> None:
-        """Stores the result of one wait, or raises Waiting."""
+        """Stores the result of one wait, or lets the waits raise Waiting."""
         self._check_handler()
-        self._check_not_cancelled(waits[0].name)
+        self._check_not_cancelled(waits[0].names[0])
         if self.has_stopped:
             raise RetryLater(0)
+        # Nothing tells when a thread has reacted to an error.
+        if not self._is_threaded and any(each.round < self._order.round for each in waits):
+            self._ending = Ending(self._lease, waits, self._order.round)
+            self._end_timeout.reschedule(self._loop.time() + _END_SECONDS)
+            await self._ending.interrupt_waits()
+        else:
+            await self._send({name: it for each in waits for name, it in each.options.items()})
+
+    async def _send(self, listed: Options) -> None:
         # A skipped wait uses up its signal, which a later one would get. It keeps its stored
         # signal and deadline, whatever the options are.
         skipped = {name: {"timeout_ms": 0} for name in self._skipped}
-        listed = {name: options for each in waits for name, options in each.options.items()}
         record = await self._lease.wait({**skipped, **listed})
         self._woken_by = None
         if record["name"] in skipped:
@@ -511,26 +591,21 @@ class Steps:
         if self._lease.is_cancelled:
             raise Cancelled(f"the job was cancelled before {name!r}")
 
-    def _take_name(self, name: str) -> str:
-        """Returns the first free one of `name`, `name#2` and so on."""
-        with self._names_lock:
-            free, numbers = name, count(2)
-            while free in self._names:
-                free = f"{name}#{next(numbers)}"
-            self._names.add(free)
-        return free
-
     @contextmanager
     def _named(self, scope: _Scope, name: str) -> Iterator[str]:
         """Yields a free name for a step, and notes its outcome. A failure frees the name again."""
         task = self._task()
-        free, has_failed = self._take_name(scope.prefix + name), False
+        free, has_failed = self._names.take(scope.prefix + name), False
         if task:
             self._order.step_tasks[free] = task
         try:
             yield free
         except BaseException as error:
-            if task and isinstance(error, asyncio.CancelledError) and free in self._order.losers:
+            if (
+                task
+                and isinstance(error, asyncio.CancelledError)
+                and self._has_lost(scope, name, free)
+            ):
                 scope.lost[free] = task
             else:
                 has_failed = True
@@ -540,7 +615,12 @@ class Steps:
             self._order.losers.discard(free)
             self._note_outcome(scope, free, has_failed)
             if has_failed:
-                self._names.discard(free)
+                self._names.free(free)
+
+    def _has_lost(self, scope: _Scope, name: str, own: str) -> bool:
+        """Returns true if a cancelled step has lost a race, in this run or in an earlier one."""
+        following = self._names.first_free(scope.prefix + name)
+        return own in self._order.losers or (following in self._stored and own not in self._stored)
 
     def _scope(self, name: str) -> _Scope:
         """Returns the scope of a new step or wait, or raises if the caller can have none."""
@@ -553,7 +633,7 @@ class Steps:
         for own in [each for each, task in scope.lost.items() if task is self._task()]:
             del scope.lost[own]
             self._note_outcome(scope, own, has_failed=True)
-            self._names.discard(own)
+            self._names.free(own)
         return scope
 
     def _task(self) -> asyncio.Task[object] | None:

@@ -303,7 +303,7 @@ class AsyncWorker:
             work: object = self._handler(job)
             if not inspect.isawaitable(work):
                 raise TypeError("the handler must be an async function; see Client")
-            result = await work
+            result = await steps.run_handler(work)
             check_result(result, "await it", has_written=not writes.is_empty)
             if job._message.parent:
                 steps.set_result(result)

@@ -116,7 +116,7 @@ async fn a_call_that_is_not_polled_blocks_nothing() {
             _ = &mut early => panic!("the wait has won"),
             fast = job.step("fast", async { Ok(()) }) => fast?,
         }
-        assert_eq!(text_of(&job, "ok").await?, "first");
+        assert_eq!(text_of(&job, "go").await?, "first");
         may_end.notify_one();
         slow.await?;
         say(&job, &early.await?);
@@ -128,10 +128,10 @@ async fn a_call_that_is_not_polled_blocks_nothing() {
         "own" => work(job).await,
         _ => tokio::spawn(work(job)).await?,
     };
-    for value in ["first", "second"] {
+    for (name, value) in [("go", "first"), ("ok", "second")] {
         run(&app, handler).await;
-        signal(&alice, "own", "ok", value).await;
-        signal(&alice, "spawned", "ok", value).await;
+        signal(&alice, "own", name, value).await;
+        signal(&alice, "spawned", name, value).await;
     }
     run(&app, handler).await;
     let expected = json!([["second"], ["second"], ["slow"], ["slow"]]);

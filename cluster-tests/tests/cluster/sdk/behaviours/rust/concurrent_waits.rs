@@ -57,7 +57,7 @@ async fn the_first_wait_of_a_race_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wait_that_has_lost_uses_no_signal() {
+async fn a_wait_that_is_cancelled_or_dropped_uses_no_signal() {
     let (app, alice) = ordered().await;
     app.ask(&["a"]).await;
     let handler = async |job: Job| {
@@ -82,6 +82,27 @@ async fn a_wait_that_has_lost_uses_no_signal() {
     run(&app, handler).await;
     let expected = json!([["timeout 1 timeout stop 2"]]);
     assert_eq!(app.alice.cells(ANSWERS).await, expected);
+}
+
+#[tokio::test]
+async fn waits_get_their_signals_in_the_order_of_their_calls() {
+    let (app, alice) = ordered().await;
+    app.ask(&["a"]).await;
+    let handler = async |job: Job| {
+        let second = async {
+            job.step("a", async { Ok(()) }).await?;
+            text_of(&job, "x").await
+        };
+        let (first, second) = tokio::try_join!(text_of(&job, "x"), second)?;
+        say(&job, &format!("{first} {second}"));
+        Ok(())
+    };
+    for value in ["1", "2"] {
+        run(&app, handler).await;
+        signal(&alice, "a", "x", value).await;
+    }
+    run(&app, handler).await;
+    assert_eq!(app.alice.cells(ANSWERS).await, json!([["1 2"]]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,7 @@
 //! Races whose members the handler lists.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::RaceMember::{Children, Signal, Sleep};
@@ -8,7 +10,7 @@ use serde_json::json;
 
 use super::children::{RETRIES, help, spawn, with_tasks};
 use super::proxy::{Proxy, Shared};
-use super::steps::{ordered, run, say, signal, text_of};
+use super::steps::{ordered, run, said, say, signal, text_of};
 use super::{ANSWERS, Gate, id, start, until_cells, worker};
 
 const LONG: Duration = Duration::from_hours(1);
@@ -88,6 +90,95 @@ async fn a_later_wait_gets_the_signal_of_a_loser() {
     );
     let listed = ["race:approval/no", "race:approval#2/no"].map(|name| proxy.count(name));
     assert_eq!(listed, [[1, 0], [2, 0]]);
+}
+
+/// Does the same as [`approval`] without `job.race`, and returns the value of the signal.
+async fn native_approval(job: &Job, key: &str) -> Result<String, Failure> {
+    let timeout = (key == "timed out").then_some(Duration::ZERO);
+    let value = tokio::select! {
+        biased;
+        yes = job.wait_for::<String>("ok", timeout) => yes,
+        no = job.wait_for::<String>("veto", None) => no,
+    };
+    Ok(value.unwrap_or_else(|_| "late".into()))
+}
+
+#[tokio::test]
+async fn a_race_adopts_the_waits_of_a_native_race() {
+    let (app, alice) = ordered().await;
+    let keys = ["decided", "open", "timed out"];
+    app.ask(&keys).await;
+    let native = async |job: Job| {
+        let winner = native_approval(&job, id(&job)).await?;
+        job.step("say", said(&job, &winner)).await?;
+        text_of(&job, "ok").await.map(drop)
+    };
+    signal(&alice, "decided", "veto", "1").await;
+    run(&app, native).await;
+
+    let ported = async |job: Job| {
+        let winner = approval(&job, LONG).await?;
+        job.step("say", said(&job, &winner)).await?;
+        let last = text_of(&job, "ok").await?;
+        say(&job, &format!("{} {winner} {last}", id(&job)));
+        Ok(())
+    };
+    signal(&alice, "open", "veto", "2").await;
+    for key in keys {
+        signal(&alice, key, "ok", "3").await;
+    }
+    run(&app, ported).await;
+    let expected = json!([
+        ["1"],
+        ["decided no:alice:1 3"],
+        ["late"],
+        ["no:alice:2"],
+        ["open no:alice:2 3"],
+        ["timed out late 3"]
+    ]);
+    assert_eq!(app.alice.cells(ANSWERS).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leftover_wait_fails_its_job_until_the_repair() {
+    let (app, alice) = ordered().await;
+    let keys = ["pinned", "spawned"];
+    app.ask(&keys).await;
+    let native = async |job: Job| {
+        let job = Arc::new(job);
+        let own = Arc::clone(&job);
+        let mut loser = pin!(async move {
+            match id(&own) {
+                "pinned" => text_of(&own, "ok").await,
+                _ => tokio::spawn(async move { text_of(&own, "ok").await }).await?,
+            }
+        });
+        let winner = tokio::select! {
+            yes = &mut loser => yes?,
+            no = text_of(&job, "veto") => no?,
+        };
+        job.step("say", said(&job, &winner)).await?;
+        text_of(&job, "ok").await.map(drop)
+    };
+    for key in keys {
+        signal(&alice, key, "veto", "1").await;
+    }
+    app.worker(|_| {}).run_until_idle(native).await.unwrap();
+    app.assert_dead(&keys.map(|key| (key, "`job.race`"))).await;
+
+    app.root.ok("REDRIVE app.dead").await;
+    for key in keys {
+        signal(&alice, key, "ok", "2").await;
+    }
+    let repaired = async |job: Job| {
+        let winner = approval(&job, LONG).await?;
+        job.step("say", said(&job, "again")).await?;
+        say(&job, &format!("{winner} {}", text_of(&job, "ok").await?));
+        Ok(())
+    };
+    app.worker(|_| {}).run_until_idle(repaired).await.unwrap();
+    let expected = json!([["1"], ["1"], ["no:alice:1 2"], ["no:alice:1 2"]]);
+    assert_eq!(app.alice.cells(ANSWERS).await, expected);
 }
 
 #[tokio::test]

@@ -8,24 +8,17 @@ use crate::sql::Param;
 
 /// Rows for tables in memory. It is safe to repeat the request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AppendRequest {
     /// At most 1,000 writes with 10,000 rows in all. Each write succeeds or fails alone.
     pub writes: Vec<AppendWrite>,
-}
-
-impl AppendRequest {
-    /// Returns a request with these writes.
-    pub fn new(writes: Vec<AppendWrite>) -> AppendRequest {
-        AppendRequest { writes }
-    }
 }
 
 /// A write that equals `FENCE …; EXECUTE AS USER … (INSERT … ON CONFLICT DO NOTHING)`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 // A misspelt `fence` or `user` must not write without the check, or as the caller.
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AppendWrite {
     /// The table as `namespace.table`, with exact names and without quotes.
     pub table: String,
@@ -42,26 +35,9 @@ pub struct AppendWrite {
     pub rows: Vec<Vec<Param>>,
 }
 
-impl AppendWrite {
-    /// Returns a write as the caller and without a fence.
-    pub fn new(
-        table: impl Into<String>,
-        columns: Vec<String>,
-        rows: Vec<Vec<Param>>,
-    ) -> AppendWrite {
-        AppendWrite {
-            table: table.into(),
-            user: None,
-            fence: None,
-            columns,
-            rows,
-        }
-    }
-}
-
 /// The lease without which a write fails with LEASE_LOST.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AppendFence {
     /// Name of the topic.
     pub topic_id: String,
@@ -71,24 +47,9 @@ pub struct AppendFence {
     pub lease_id: String,
 }
 
-impl AppendFence {
-    /// Returns the fence for a lease.
-    pub fn new(
-        topic_id: impl Into<String>,
-        group_id: impl Into<String>,
-        lease_id: impl Into<String>,
-    ) -> AppendFence {
-        AppendFence {
-            topic_id: topic_id.into(),
-            group_id: group_id.into(),
-            lease_id: lease_id.into(),
-        }
-    }
-}
-
 /// Response of `POST /v1/api/tables/append`. Writes that it does not list have succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AppendResponse {
     /// Identifies the node's process. It has the rows of this request.
     pub epoch: String,
@@ -119,7 +80,7 @@ impl AppendResponse {
 
 /// A write that has had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct FailedWrite {
     /// Position of the write in the request, from 0.
     pub write: usize,
@@ -127,17 +88,6 @@ pub struct FailedWrite {
     pub error: SqlError,
     /// The HTTP status of the error.
     pub status: u16,
-}
-
-impl FailedWrite {
-    /// Returns the failure of the write at this position.
-    pub fn new(write: usize, error: SqlError, status: u16) -> FailedWrite {
-        FailedWrite {
-            write,
-            error,
-            status,
-        }
-    }
 }
 
 #[cfg(test)]

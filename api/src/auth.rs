@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Body of `POST /v1/api/auth/login`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct LoginRequest {
     /// The user's id. Some clients of KalamDB call it `username`.
     #[serde(alias = "username")]
@@ -25,6 +26,7 @@ impl std::fmt::Debug for LoginRequest {
 
 /// Response of a login and of `POST /v1/api/auth/refresh`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct LoginResponse {
     /// The user who logged in.
     pub user: UserInfo,
@@ -56,6 +58,7 @@ impl std::fmt::Debug for LoginResponse {
 
 /// A user account without its password hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct UserInfo {
     /// The user's id.
     pub id: String,
@@ -74,6 +77,7 @@ pub struct UserInfo {
 
 /// Response of `GET /v1/api/auth/me`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct MeResponse {
     /// The user that the token belongs to.
     pub user: UserInfo,
@@ -82,7 +86,7 @@ pub struct MeResponse {
 /// Body of `POST /v1/api/auth/file-ticket`. It names a file as the URL of its download does.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct FileTicketRequest {
     /// Namespace of the table.
     pub namespace: String,
@@ -99,6 +103,7 @@ pub struct FileTicketRequest {
 
 /// Response of `POST /v1/api/auth/ticket` and `POST /v1/api/auth/file-ticket`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TicketResponse {
     /// The value for the query parameter `ticket` of a table's stream, or of a download.
     pub ticket: String,
@@ -115,7 +120,8 @@ impl std::fmt::Debug for TicketResponse {
 }
 
 /// Body of `POST /v1/api/auth/keys`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct NewKeyRequest {
     /// The user as whom the key acts.
     pub user: String,
@@ -125,6 +131,7 @@ pub struct NewKeyRequest {
 
 /// Response of `POST /v1/api/auth/keys`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct NewKeyResponse {
     /// The key, which is sent as `Authorization: Bearer`. It is never shown again.
     pub key: String,
@@ -142,6 +149,7 @@ impl std::fmt::Debug for NewKeyResponse {
 
 /// An API key without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct KeyInfo {
     /// The id, with which the key is revoked.
     pub id: String,
@@ -156,6 +164,7 @@ pub struct KeyInfo {
 
 /// Response of `GET /v1/api/auth/keys`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct KeysResponse {
     /// The keys of all users without a higher role than the caller's.
     pub keys: Vec<KeyInfo>,
@@ -163,6 +172,7 @@ pub struct KeysResponse {
 
 /// Response of `POST /v1/api/auth/logout`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct LogoutResponse {
     /// Human-readable message.
     pub message: String,
@@ -170,6 +180,7 @@ pub struct LogoutResponse {
 
 /// Response of `GET /v1/api/auth/status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AuthStatusResponse {
     /// True while `root` has no password. Only then does `POST /v1/api/auth/setup` work.
     pub needs_setup: bool,
@@ -178,7 +189,8 @@ pub struct AuthStatusResponse {
 }
 
 /// Body of `POST /v1/api/auth/setup`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SetupRequest {
     /// Name of the dba user to create. Some clients of KalamDB call it `username`.
     #[serde(alias = "username")]
@@ -205,6 +217,7 @@ impl std::fmt::Debug for SetupRequest {
 
 /// Response of a setup. It contains no token; the user logs in separately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SetupResponse {
     /// The dba user that was created.
     pub user: UserInfo,

@@ -9,6 +9,15 @@ use utoipa::ToSchema;
 
 use crate::error::TopicErrorBody;
 
+/// The body of `POST /v1/api/cluster/backup/changes`.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct KnownParts {
+    /// The parts of files that the client has. The node sends their chunks with empty values. Each
+    /// is the first 16 hexadecimal digits of the SHA-256 over the names of the part's chunks.
+    pub known_parts: Vec<String>,
+}
+
 /// A line of the response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "lowercase")]
@@ -26,6 +35,7 @@ pub enum BackupLine {
 
 /// Describes the copied state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct BackupStart {
     /// Id of the cluster.
     pub cluster_id: String,
@@ -49,6 +59,7 @@ pub struct BackupStart {
 
 /// Describes the part that follows the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct BackupPart {
     /// Kind of the part.
     pub content: PartContent,
@@ -73,7 +84,8 @@ pub enum PartContent {
 }
 
 /// Request and response of `POST /v1/api/cluster/backup`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct FinishedBackup {
     /// Log index of the last entry in the backup.
     pub log_index: u64,
@@ -94,7 +106,7 @@ fn is_zero(number: &u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use released::{Error, ErrorCode};
+    use types::{Error, ErrorCode};
 
     use super::*;
     use crate::error::topic_error;

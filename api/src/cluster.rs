@@ -5,6 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 /// Response of `GET /health`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct HealthResponse {
     /// Always `healthy`.
     pub status: String,
@@ -16,6 +17,7 @@ pub struct HealthResponse {
 
 /// Response of `GET /ready`, with status 200 if the node can serve requests and 503 if not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ReadyResponse {
     /// True if the node can serve requests.
     pub ready: bool,
@@ -27,10 +29,12 @@ pub struct ReadyResponse {
 /// Response of `GET /v1/api/cluster` and of every membership change, which reports the state after
 /// the change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ClusterStatus {
     /// Id of the cluster, chosen when it was bootstrapped.
     pub cluster_id: String,
-    /// Node id of the leader; null if there is none.
+    /// Node id of the last leader that this node has known; null if there is none. `quorum` says
+    /// whether it still leads.
     #[schema(required)]
     pub leader_id: Option<u64>,
     /// Current term, as far as this node knows.
@@ -41,19 +45,22 @@ pub struct ClusterStatus {
     /// minutes. Left out if the log was never archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_seconds_ago: Option<u64>,
+    /// The quorum, as this node sees it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<Quorum>,
 }
 
 impl ClusterStatus {
-    /// Returns the leader.
+    /// Returns the member that `leader_id` names.
     pub fn leader(&self) -> Option<&Member> {
-        self.members
-            .iter()
-            .find(|member| Some(member.node_id) == self.leader_id)
+        let mut members = self.members.iter();
+        members.find(|member| Some(member.node_id) == self.leader_id)
     }
 }
 
-/// A member of the cluster, as seen by the leader or by the node that received the request.
+/// A member of the cluster, with its errors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Member {
     /// Node id. The id of a removed member is never used again.
     pub node_id: u64,
@@ -116,6 +123,111 @@ pub struct Member {
     /// Error of the member's last attempt to archive the log, if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_failure: Option<String>,
+    /// Error of the member's last use of the bucket of files, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket_failure: Option<String>,
+    /// Number of files that wait to move to a bucket or from one, if any. Only the leader has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_files: Option<u64>,
+    /// Number of files that wait to be deleted from a bucket, if any. Only the leader has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undeleted_files: Option<u64>,
+    /// Number of those that wait for `ALTER SYSTEM ADOPT FILES` after a recovery, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unadopted_files: Option<u64>,
+    /// The objects in the cluster's directory of a bucket of which it has no record, if any. Only
+    /// the leader has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown_objects: Option<NameList>,
+    /// The files in use that a recovery has lost, as `sub/id`, if any. Only the leader has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_files: Option<NameList>,
+    /// True if the member runs with `--no-background-work`. Left out otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_background_work: Option<bool>,
+    /// Reason why the member does not respond to this node. If it does: the error of another
+    /// member whose connection to it is rejected. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection_error: Option<String>,
+    /// True if the member runs, but it and a node that calls it do not accept each other's
+    /// certificate or secret.
+    #[serde(default)]
+    pub connection_rejected: bool,
+    /// Reason why the member cannot use its new certificate files. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_error: Option<String>,
+    /// The snapshot that the member is receiving, if any. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_transfer: Option<SnapshotTransfer>,
+}
+
+impl Member {
+    /// Returns true if the member has responded to the node that was asked.
+    pub fn responds(&self) -> bool {
+        self.role != MemberRole::Unreachable
+    }
+}
+
+/// The beginning of a list of names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct NameList {
+    /// The length of the whole list.
+    pub count: u64,
+    /// Its first names.
+    pub first: Vec<String>,
+}
+
+impl std::fmt::Display for NameList {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let has_more = self.count > self.first.len() as u64;
+        let more = if has_more { ", …" } else { "" };
+        write!(f, "{}{more}", self.first.join(", "))
+    }
+}
+
+/// The progress of a member that receives a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct SnapshotTransfer {
+    /// Bytes of the snapshot that the member has. The number can fall when the transfer starts
+    /// again.
+    pub bytes: u64,
+    /// Size of the snapshot in bytes.
+    pub total_bytes: u64,
+    /// True once all files have arrived.
+    pub installing: bool,
+}
+
+/// Says whether the cluster can commit writes, as far as one node can tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct Quorum {
+    /// True if enough voters respond to this node or to the leader.
+    pub reached: bool,
+    /// Node id of a leader that responds and has a quorum. Null if there is none, so that writes
+    /// wait.
+    #[schema(required)]
+    pub leader_id: Option<u64>,
+    /// Number of voters.
+    pub voters: usize,
+    /// Number of voters that respond to this node.
+    pub responding: usize,
+    /// Number of voters that every write needs.
+    pub needed: usize,
+    /// True while the voters change. A write then needs a majority of the old voters and one of
+    /// the new voters, and the numbers are those of the set that tolerates fewer failures.
+    pub changing: bool,
+    /// True if writes wait for a voter that responds, but needs a snapshot before it can store
+    /// them. `leader_id` is then null.
+    pub awaits_snapshot: bool,
+}
+
+impl Quorum {
+    /// Returns how many more voters may fail, or none if too few respond to this node.
+    pub fn spare(&self) -> Option<usize> {
+        self.responding.checked_sub(self.needed)
+    }
 }
 
 /// Role of a member.
@@ -149,16 +261,39 @@ impl MemberRole {
 
 /// Response of `GET /v1/api/cluster/doctor`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Diagnosis {
     /// The problems, the worst first.
     pub findings: Vec<Finding>,
     /// The last complete backup; null if there was none.
     #[schema(required)]
     pub last_backup: Option<LastBackup>,
+    /// The SHARED tables that every user can read, ordered by name.
+    #[serde(default)]
+    pub provider_tables: Vec<ReadableTable>,
+    /// The indexes of texts or vectors that queries do not use until `REINDEX INDEX` fills them,
+    /// with their names as SQL. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfilled_indexes: Vec<String>,
+}
+
+/// A table that all users can read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct ReadableTable {
+    /// The name, as `namespace.table`.
+    pub name: String,
+    /// True if users see only the rows that a policy shows them.
+    pub row_security: bool,
+    /// The statement that opens the table in the same way after a CREATE TABLE without an access
+    /// level. Left out if a grant opens the table already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant: Option<String>,
 }
 
 /// A problem and its solution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Finding {
     /// The problem.
     pub what: String,
@@ -168,6 +303,7 @@ pub struct Finding {
 
 /// A complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct LastBackup {
     /// Time at which it was complete.
     pub finished_at: String,
@@ -181,6 +317,7 @@ pub struct LastBackup {
 /// waits to join is invited, and a member that has moved gets its new address. Any other node is
 /// refused. Repeating the request changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AddMemberRequest {
     /// Node id. Default: the id that the node already has, or an unused one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -200,7 +337,8 @@ fn yes() -> bool {
 }
 
 /// Body of `POST /v1/api/cluster/leader`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TransferLeaderRequest {
     /// Node id of the next leader.
     pub node_id: u64,
@@ -208,6 +346,7 @@ pub struct TransferLeaderRequest {
 
 /// Body of `POST /v1/api/cluster/drain`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct DrainRequest {
     /// Node to drain. Default: the node that receives the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -216,6 +355,7 @@ pub struct DrainRequest {
 
 /// Response of `POST /v1/api/cluster/snapshot`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SnapshotResponse {
     /// The node that took the snapshot, which is the one that received the request.
     pub node_id: u64,
@@ -225,6 +365,7 @@ pub struct SnapshotResponse {
 
 /// Query parameters of `GET /v1/api/cluster/digest`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct DigestQuery {
     /// Topic whose partition digest is returned. Default: the digest of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -248,6 +389,7 @@ pub struct DigestQuery {
 /// A hash over everything that a node has applied up to a position. All nodes return the same
 /// digest for the same position, unless their states differ.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct DigestResponse {
     /// The node that computed the digest, from its own state.
     pub node_id: u64,
@@ -262,7 +404,7 @@ pub struct DigestResponse {
 
 /// Response of `GET /v1/api/cluster/check`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct StateCheck {
     /// The node that checked its own state.
     pub node_id: u64,
@@ -286,6 +428,7 @@ impl StateCheck {
 
 /// Response of `GET /v1/api/cluster/health`, in the form that KalamDB's tools read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ClusterHealth {
     /// `healthy`, `degraded` (a member is missing) or `unhealthy` (no leader with a quorum).
     pub status: String,
@@ -316,6 +459,7 @@ pub struct ClusterHealth {
 
 /// One member in `ClusterHealth`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ClusterHealthNode {
     /// Node id.
     pub node_id: u64,
@@ -367,6 +511,17 @@ mod tests {
             missing_file_parts: None,
             backup_failure: None,
             archive_failure: None,
+            bucket_failure: None,
+            waiting_files: None,
+            undeleted_files: None,
+            unadopted_files: None,
+            unknown_objects: None,
+            lost_files: None,
+            no_background_work: None,
+            connection_error: None,
+            connection_rejected: false,
+            certificate_error: None,
+            snapshot_transfer: None,
         }
     }
 
@@ -391,6 +546,7 @@ mod tests {
             term: 3,
             members: vec![member(1, MemberRole::Leader), gone],
             archived_seconds_ago: None,
+            quorum: None,
         };
         let text = concat!(
             r#"{"cluster_id":"c","leader_id":1,"term":3,"members":[{"node_id":1,"#,
@@ -399,13 +555,13 @@ mod tests {
             r#""disk_free_bytes":7,"disk_reserve_bytes":5,"disk_full":false,"voter":true,"#,
             r#""voter_wanted":true,"draining":false,"#,
             r#""clock_ahead_ms":-3,"certificate_expires_in_seconds":86400,"#,
-            r#""certificate_refused":false},{"node_id":2,"#,
+            r#""certificate_refused":false,"connection_rejected":false},{"node_id":2,"#,
             r#""role":"unreachable","http":"http://127.0.0.1:8080","rpc":"127.0.0.1:9188","#,
             r#""last_log_index":null,"applied_index":null,"lag":null,"version":null,"#,
             r#""disk_free_bytes":null,"disk_reserve_bytes":null,"disk_full":null,"#,
             r#""voter":true,"voter_wanted":true,"draining":false,"#,
             r#""clock_ahead_ms":null,"certificate_expires_in_seconds":null,"#,
-            r#""certificate_refused":null}]}"#
+            r#""certificate_refused":null,"connection_rejected":false}]}"#
         );
         assert_eq!(to_text(&status), text);
         assert_eq!(serde_json::from_str::<ClusterStatus>(text).unwrap(), status);

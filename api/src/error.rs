@@ -1,20 +1,20 @@
 //! Error bodies. SQL routes, auth routes and all other routes each have a form of their own, which
-//! existing clients depend on.
-//!
-//! The client reads any of them into a [`ReceivedError`].
+//! existing clients depend on. A [`ReceivedError`] is read from any of them.
 
-use released::error::Subject;
-use released::{Error, ErrorCode, SqlState};
 use serde::{Deserialize, Serialize};
+use types::error::Subject;
+use types::{Error, ErrorCode, ErrorReason, SqlState};
 use utoipa::ToSchema;
-
-use crate::sql::{SqlResponse, Status};
 
 /// The error in the response of a SQL route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SqlError {
     /// Error code. If you do not know the code, rely on the HTTP status.
     pub code: String,
+    /// The case of the code, if it has several. If you do not know the reason, rely on the code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// Human-readable message.
     pub message: String,
     /// Machine-readable details.
@@ -47,10 +47,14 @@ pub struct SqlError {
 
 /// Details of a failed statement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SqlErrorDetails {
     /// Number of the failed statement in the request, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statement: Option<u32>,
+    /// Number of the request's first statements that have committed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<u32>,
     /// Line of the error in the SQL text, from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u64>,
@@ -69,6 +73,7 @@ impl SqlErrorDetails {
     fn of(error: &Error) -> Option<SqlErrorDetails> {
         let details = SqlErrorDetails {
             statement: error.details.statement,
+            committed: error.committed(),
             line: error.details.position.map(|(line, _)| line),
             column: error.details.position.map(|(_, column)| column),
             earliest: error.details.offset_range.map(|(earliest, _)| earliest),
@@ -80,11 +85,15 @@ impl SqlErrorDetails {
 
 /// Error body of all routes except SQL and auth.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct TopicErrorBody {
     /// Human-readable message.
     pub error: String,
     /// Error code. If you do not know the code, rely on the HTTP status.
     pub code: String,
+    /// The case of the code, if it has several. If you do not know the reason, rely on the code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// True if the same request may succeed later.
     #[serde(default)]
     #[schema(required)]
@@ -103,6 +112,7 @@ pub struct TopicErrorBody {
 
 /// Error body of auth routes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AuthErrorBody {
     /// HTTP status as a word, such as `unauthorized`.
     pub error: String,
@@ -110,6 +120,9 @@ pub struct AuthErrorBody {
     pub message: String,
     /// Error code. If you do not know the code, rely on the HTTP status.
     pub code: String,
+    /// The case of the code, if it has several. If you do not know the reason, rely on the code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// True if the same request may succeed later.
     #[serde(default)]
     #[schema(required)]
@@ -120,25 +133,21 @@ pub struct AuthErrorBody {
     pub maybe_applied: bool,
 }
 
-/// Returns the response body of a failed SQL request.
-pub fn sql_error(error: &Error, took_ms: f64) -> SqlResponse {
+/// Returns the error of a failed statement.
+pub fn sql_error(error: &Error) -> SqlError {
     let subject = error.subject();
-    SqlResponse {
-        status: Status::Error,
-        results: Vec::new(),
-        took: took_ms,
-        error: Some(SqlError {
-            code: error.code.as_str().to_owned(),
-            message: error.message.clone(),
-            details: SqlErrorDetails::of(error),
-            sqlstate: Some(error.sqlstate().as_str().to_owned()),
-            table: subject.table,
-            column: subject.column,
-            constraint: subject.constraint,
-            detail: subject.detail,
-            retryable: error.retryable(),
-            maybe_applied: error.maybe_applied,
-        }),
+    SqlError {
+        code: error.code.as_str().to_owned(),
+        reason: reason(error),
+        message: error.message.clone(),
+        details: SqlErrorDetails::of(error),
+        sqlstate: Some(error.sqlstate().as_str().to_owned()),
+        table: subject.table,
+        column: subject.column,
+        constraint: subject.constraint,
+        detail: subject.detail,
+        retryable: error.retryable(),
+        maybe_applied: error.maybe_applied,
     }
 }
 
@@ -147,6 +156,7 @@ pub fn topic_error(error: &Error) -> TopicErrorBody {
     TopicErrorBody {
         error: error.message.clone(),
         code: error.code.as_str().to_owned(),
+        reason: reason(error),
         retryable: error.retryable(),
         maybe_applied: error.maybe_applied,
         earliest: error.details.offset_range.map(|(earliest, _)| earliest),
@@ -160,6 +170,7 @@ pub fn auth_error(error: &Error) -> AuthErrorBody {
         error: status_word(error.code.http_status()).to_owned(),
         message: error.message.clone(),
         code: error.code.as_str().to_owned(),
+        reason: reason(error),
         retryable: error.retryable(),
         maybe_applied: error.maybe_applied,
     }
@@ -181,13 +192,20 @@ fn status_word(http_status: u16) -> &'static str {
     }
 }
 
+fn reason(error: &Error) -> Option<String> {
+    error.reason.map(|reason| reason.as_str().to_owned())
+}
+
 /// An error body as a client receives it, read from any of the three forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ReceivedError {
     /// HTTP status of the response.
     pub status: u16,
     /// Error code as text. This version may not know it.
     pub code: String,
+    /// The case of the code, if it has several, such as `USER_MAX_BYTES`.
+    pub reason: Option<String>,
     /// Human-readable message.
     pub message: String,
     /// True if the same request may succeed later.
@@ -206,13 +224,16 @@ impl ReceivedError {
     /// Parses an error body. If the body is in none of the three forms, something else has sent it,
     /// such as a proxy. The request may then have taken effect, unless the status is 4xx.
     pub fn read(status: u16, body: &[u8]) -> ReceivedError {
-        if let Ok(SqlResponse {
-            error: Some(error), ..
-        }) = serde_json::from_slice(body)
-        {
+        #[derive(Deserialize)]
+        struct SqlErrorBody {
+            error: SqlError,
+        }
+
+        if let Ok(SqlErrorBody { error }) = serde_json::from_slice(body) {
             return ReceivedError {
                 status,
                 code: error.code,
+                reason: error.reason,
                 message: error.message,
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
@@ -230,6 +251,7 @@ impl ReceivedError {
             return ReceivedError {
                 status,
                 code: error.code,
+                reason: error.reason,
                 message: error.message,
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
@@ -244,6 +266,7 @@ impl ReceivedError {
         ReceivedError {
             status,
             code: String::new(),
+            reason: None,
             message: excerpt(body),
             retryable: false,
             maybe_applied: !(400..500).contains(&status),
@@ -258,6 +281,7 @@ impl ReceivedError {
         ReceivedError {
             status,
             code: body.code,
+            reason: body.reason,
             message: body.error,
             retryable: body.retryable,
             maybe_applied: body.maybe_applied,
@@ -271,13 +295,15 @@ impl ReceivedError {
         }
     }
 
-    /// Returns the error as the server has created it, without `details`.
+    /// Returns the error as the server has created it, without `details`. An unknown code becomes
+    /// [`ErrorCode::InternalError`].
     pub fn into_error(self) -> Error {
         let code = self.known_code().unwrap_or(ErrorCode::InternalError);
         let state = self.sqlstate.as_deref().and_then(SqlState::from_str_opt);
         let mut error = state
             .unwrap_or(SqlState::of(code))
             .error(code, self.message);
+        error.reason = self.reason.as_deref().and_then(ErrorReason::from_str_opt);
         error.maybe_applied = self.maybe_applied;
         error.with_subject(self.subject)
     }

@@ -4,6 +4,13 @@ fn text<T: Serialize>(value: &T) -> String {
     serde_json::to_string(value).unwrap()
 }
 
+fn sql_body(error: &Error) -> String {
+    format!(
+        r#"{{"status":"error","error":{}}}"#,
+        text(&sql_error(error))
+    )
+}
+
 fn error() -> Error {
     Error::new(ErrorCode::UniqueViolation, "key exists")
 }
@@ -11,30 +18,14 @@ fn error() -> Error {
 #[test]
 fn sql_shape() {
     assert_eq!(
-        text(&sql_error(&error(), 0.5)),
-        concat!(
-            r#"{"status":"error","results":[],"took":0.5,"error":{"code":"UNIQUE_VIOLATION","#,
-            r#""message":"key exists","retryable":false,"maybe_applied":false,"sqlstate":"23505"}}"#
-        )
-    );
-    assert_eq!(
-        text(
-            &sql_error(&error().at_statement(2).at_position(1, 7), 0.5)
-                .error
-                .unwrap()
-        ),
+        text(&sql_error(&error().at_statement(2).at_position(1, 7))),
         concat!(
             r#"{"code":"UNIQUE_VIOLATION","message":"key exists","details":{"statement":2,"#,
             r#""line":1,"column":7},"retryable":false,"maybe_applied":false,"sqlstate":"23505"}"#
         )
     );
     assert_eq!(
-        text(
-            &sql_error(&Error::offset_out_of_range(9, 2, 5), 0.5)
-                .error
-                .unwrap()
-                .details
-        ),
+        text(&sql_error(&Error::offset_out_of_range(9, 2, 5)).details),
         r#"{"earliest":2,"latest":5}"#
     );
 }
@@ -86,7 +77,7 @@ fn all_three_error_bodies_are_parsed() {
         .maybe_applied()
         .at_statement(1);
     let bodies = [
-        text(&sql_error(&error, 1.0)),
+        sql_body(&error),
         text(&topic_error(&error)),
         text(&auth_error(&error)),
     ];
@@ -99,6 +90,23 @@ fn all_three_error_bodies_are_parsed() {
     let read = ReceivedError::read(503, bodies[0].as_bytes());
     assert_eq!(read.details.statement, Some(1));
     assert_eq!(read.to_string(), "OVERLOADED: busy (statement 1)");
+}
+
+#[test]
+fn every_form_returns_the_error_of_the_server() {
+    for code in ErrorCode::ALL {
+        let error = Error::new(code, "text").because(ErrorReason::UserMaxBytes);
+        for body in [
+            sql_body(&error),
+            text(&topic_error(&error)),
+            text(&auth_error(&error)),
+        ] {
+            assert_eq!(
+                ReceivedError::read(400, body.as_bytes()).into_error(),
+                error
+            );
+        }
+    }
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! The HTTP interface: paths, headers, and the bodies of requests, responses and errors.
+//! The HTTP interface: paths, headers, and the bodies of requests, responses and errors. The server
+//! and the Rust client share these types, and their doc comments are the descriptions in the
+//! OpenAPI document.
 //!
-//! The Rust client and the tests use these serde types; the server has its own in `wire`.
-//! Unit tests freeze the JSON of each
-//! type, because clients in other languages depend on it. Unknown request fields are ignored, and
-//! new fields are always optional.
+//! The JSON of a body can only gain optional fields, because clients in other languages and the
+//! other nodes of a rolling upgrade read it. So the structs are `non_exhaustive`: begin a request
+//! with `new` or `default`, and set its fields.
 //!
 //! This crate knows no sockets, HTTP libraries, SQL, Raft or storage.
 
@@ -13,12 +14,13 @@ pub mod backup;
 pub mod cluster;
 pub mod error;
 pub mod headers;
+mod lists;
 pub mod paths;
+pub mod results;
 pub mod sql;
-pub mod status;
 pub mod topics;
-pub mod workers;
 
 pub use error::{AuthErrorBody, ReceivedError, SqlError, TopicErrorBody};
-pub use sql::{Param, Receipt, ResultSet, SqlRequest, SqlResponse};
+pub use results::{Receipt, ResultSet};
+pub use sql::{Param, SqlRequest, SqlResponse};
 pub use topics::{ConsumeRequest, ConsumeResponse, StartPosition};

@@ -103,24 +103,27 @@ fn consume_request_additions() {
 }
 
 fn message() -> Message {
-    Message {
-        topic_id: "demo.message_events".into(),
-        partition_id: 0,
-        offset: 3,
-        payload: "e30=".into(),
-        key: Some("01HS".into()),
-        timestamp_ms: 1_776_513_600_123,
-        user: Some("user_123".into()),
-        op: Op::Insert,
-        deliveries: None,
-        index: None,
+    let message = json!({
+        "topic_id": "demo.message_events", "partition_id": 0, "offset": 3, "payload": "e30=",
+        "key": "01HS", "timestamp_ms": 1_776_513_600_123_i64, "user": "user_123", "op": "Insert",
+    });
+    serde_json::from_value(message).unwrap()
+}
+
+#[test]
+fn a_payload_is_read_in_both_formats() {
+    for json in [r#""e30=""#, r#"{"n":1e999}"#, r#""\ud800""#] {
+        let payload: Payload = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&payload).unwrap(), json);
     }
+    assert_eq!(message().payload, Payload::Text("e30=".into()));
 }
 
 #[test]
 fn consume_response() {
     let response = ConsumeResponse {
         messages: vec![message()],
+        schemas: Vec::new(),
         next_offset: 4,
         has_more: false,
         lease_id: None,
@@ -146,6 +149,7 @@ fn consume_response_with_a_lease() {
     };
     let response = ConsumeResponse {
         messages: vec![message],
+        schemas: Vec::new(),
         next_offset: 4,
         has_more: true,
         lease_id: Some("l1".into()),

@@ -9,7 +9,6 @@ use api::cluster::{
     TransferLeaderRequest,
 };
 use api::paths;
-use api::status::{ClusterReport, DiagnosisReport};
 use reqwest::Method;
 
 use crate::options::{Answer, RequestOptions};
@@ -17,42 +16,14 @@ use crate::send::Call;
 use crate::{Client, Error};
 
 impl Client {
-    /// Returns the members, the leader and the term.
+    /// Returns the members, the leader, the term and the quorum.
     pub async fn cluster_status(&self) -> Result<Answer<ClusterStatus>, Error> {
-        self.get(paths::CLUSTER, true, &self.inner.status_options())
-            .await
-    }
-
-    /// Like [`Client::cluster_status`], with the quorum and the errors of the members.
-    pub async fn cluster_report(&self) -> Result<Answer<ClusterReport>, Error> {
-        self.cluster_report_as().await
-    }
-
-    /// Like [`Client::cluster_report`], in a type of the caller. It can read fields that
-    /// [`ClusterReport`] lacks, such as a member's `snapshot_transfer`.
-    pub async fn cluster_report_as<T: serde::de::DeserializeOwned>(
-        &self,
-    ) -> Result<Answer<T>, Error> {
         self.get(paths::CLUSTER, true, &self.inner.status_options())
             .await
     }
 
     /// Returns the problems of the cluster and its last backup. Needs the role `dba`.
     pub async fn cluster_diagnosis(&self) -> Result<Answer<Diagnosis>, Error> {
-        self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
-            .await
-    }
-
-    /// Like [`Client::cluster_diagnosis`], with the tables that the users of identity providers can
-    /// read.
-    pub async fn cluster_diagnosis_report(&self) -> Result<Answer<DiagnosisReport>, Error> {
-        self.cluster_diagnosis_as().await
-    }
-
-    /// Like [`Client::cluster_diagnosis_report`], in a type that can have more fields.
-    pub async fn cluster_diagnosis_as<T: serde::de::DeserializeOwned>(
-        &self,
-    ) -> Result<Answer<T>, Error> {
         self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
             .await
     }
@@ -90,7 +61,8 @@ impl Client {
     /// Drains a node until it restarts: it transfers leadership and reports not ready. Without a
     /// `node_id`, the node that receives the request is drained.
     pub async fn drain(&self, node_id: Option<u64>) -> Result<Answer<ClusterStatus>, Error> {
-        let request = DrainRequest { node_id };
+        let mut request = DrainRequest::default();
+        request.node_id = node_id;
         // Without a node id, a retry could drain a second node.
         let options = match node_id {
             Some(_) => RequestOptions::read(),
@@ -115,7 +87,8 @@ impl Client {
 
     /// Transfers leadership to a voter.
     pub async fn transfer_leader(&self, node_id: u64) -> Result<Answer<ClusterStatus>, Error> {
-        let request = TransferLeaderRequest { node_id };
+        let mut request = TransferLeaderRequest::default();
+        request.node_id = node_id;
         self.post(paths::CLUSTER_LEADER, &request, &RequestOptions::read())
             .await
     }
@@ -140,7 +113,7 @@ impl Client {
     /// it times out only after ten minutes without progress.
     pub async fn check_state(&self) -> Result<Answer<StateCheck>, Error> {
         let options = RequestOptions {
-            timeout: Some(Duration::from_millis(released::limits::DEADLINE_MAX_MS)),
+            timeout: Some(Duration::from_millis(types::limits::DEADLINE_MAX_MS)),
             ..RequestOptions::read()
         };
         self.patient()

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::backup::{BackupLine, BackupPart, BackupStart};
 use api::{ReceivedError, paths};
 use bytes::Bytes;
-use released::limits::BACKUP_PART_MAX_BYTES;
 use reqwest::Method;
 use tokio::sync::mpsc;
+use types::limits::BACKUP_PART_MAX_BYTES;
 
 use crate::options::RequestOptions;
 use crate::send::{Call, OpenResponse, receive};
@@ -50,6 +50,7 @@ impl Body {
 
 /// A part of the copy.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Part {
     /// Description of the part.
     pub about: BackupPart,
@@ -58,22 +59,12 @@ pub struct Part {
 }
 
 impl Client {
-    /// Starts to receive a copy of the cluster's state from the preferred node, or from the next
-    /// one that responds.
-    pub async fn backup(&self) -> Result<BackupStream, Error> {
-        self.backup_with(None, None).await
-    }
-
-    /// Starts to receive the log after an entry from the preferred node, or from the next one that
-    /// responds. If the node has purged that part of the log, the stream ends with the code
-    /// `NOT_FOUND`. Another node may still have it.
-    pub async fn log_after(&self, index: u64) -> Result<BackupStream, Error> {
-        self.backup_with(Some(index), None).await
-    }
-
-    /// Same as [`Client::backup`], or with `after` as [`Client::log_after`]. The node sends at most
-    /// `max_rate_mib` MiB/s: 64 by default, and without a limit for 0. Nodes of the release
-    /// f516a101 and earlier refuse a rate.
+    /// Starts to receive a copy of the cluster's state, or of the log `after` an entry, from the
+    /// preferred node or from the next one that responds. The node sends at most `max_rate_mib`
+    /// MiB/s: 64 by default, and without a limit for 0.
+    ///
+    /// If the node has purged that part of the log, the stream ends with the code `NOT_FOUND`.
+    /// Another node may still have it.
     pub async fn backup_with(
         &self,
         after: Option<u64>,
@@ -83,8 +74,8 @@ impl Client {
     }
 
     /// Same as [`Client::backup_with`] for the state, but the node may leave out the contents of
-    /// the chunks in `known_parts`. The OpenAPI document describes these ids. If the node refuses
-    /// them, as those of f516a101 do, this asks for a whole copy.
+    /// the chunks in `known_parts`. The OpenAPI document describes these ids. If the node or a
+    /// proxy refuses them, this asks for a whole copy.
     pub async fn backup_changes(
         &self,
         known_parts: &[String],
@@ -130,11 +121,7 @@ impl Client {
             waits: Duration::ZERO,
         };
         let (url, response) = self.inner.open(call).await?;
-        let stream = BackupStream::new(url, Body::Http(Box::new(response))).await?;
-        if stream.start.after != after {
-            return Err(stream.unreadable("the node's version is too old to send the log"));
-        }
-        Ok(stream)
+        BackupStream::new(url, Body::Http(Box::new(response))).await
     }
 }
 

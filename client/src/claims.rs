@@ -3,11 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use api::paths;
-use released::limits::ABANDONED_CLAIMS_MAX;
+use api::{ConsumeRequest, ConsumeResponse, paths};
 use reqwest::{Method, RequestBuilder};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use types::limits::ABANDONED_CLAIMS_MAX;
 
 use crate::lock::lock;
 use crate::send::Call;
@@ -30,15 +28,6 @@ pub(crate) struct Claim<'a> {
     pub is_settled: bool,
 }
 
-#[derive(Serialize)]
-struct Poll<'a, B> {
-    #[serde(flatten)]
-    body: &'a B,
-    claim_id: &'a str,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    abandoned_claims: &'a [String],
-}
-
 impl Claims {
     pub fn begin(&self) -> Claim<'_> {
         Claim {
@@ -52,15 +41,14 @@ impl Claims {
         !lock(&self.0).is_empty()
     }
 
-    /// Sends a consume request that `waits` for messages. The server first releases the messages of
-    /// the abandoned claims, which include those of this request's earlier attempts.
-    pub async fn poll<B: Serialize + Sync, T: DeserializeOwned>(
+    /// Sends a consume request. The server first releases the messages of the abandoned claims,
+    /// which include those of this request's earlier attempts.
+    pub async fn poll(
         &self,
         client: &Client,
-        body: &B,
+        body: &ConsumeRequest,
         options: &RequestOptions,
-        waits: Duration,
-    ) -> Result<Answer<T>, Error> {
+    ) -> Result<Answer<ConsumeResponse>, Error> {
         let sent = Mutex::new((self.begin(), Vec::<String>::new()));
         let attach = |request: RequestBuilder, follows_doubt: bool| {
             let (claim, listed) = &mut *lock(&sent);
@@ -69,11 +57,10 @@ impl Claims {
             }
             listed.clone_from(&lock(&self.0));
             listed.truncate(ABANDONED_CLAIMS_MAX);
-            Ok(request.json(&Poll {
-                body,
-                claim_id: &claim.id,
-                abandoned_claims: listed,
-            }))
+            let mut body = body.clone();
+            body.claim_id = Some(claim.id.clone());
+            body.abandoned_claims.clone_from(listed);
+            Ok(request.json(&body))
         };
         let call = Call {
             method: Method::POST,
@@ -81,7 +68,7 @@ impl Claims {
             body: None,
             options,
             with_token: true,
-            waits,
+            waits: Duration::from_secs(body.timeout_seconds.unwrap_or(0)),
         };
         let polled = client.inner.for_polls().send_with(call, &attach).await;
         let (claim, listed) = &mut *lock(&sent);

@@ -1,18 +1,17 @@
 //! A consumer that belongs to a group: receive a batch, process it, acknowledge it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::topics::{AckRequest, ConsumeRequest, Message, NackRequest, Op, StartPosition};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
 
 use crate::claims::Claims;
-use crate::{Answer, Client, Error, RequestOptions, UnknownCause};
+use crate::{Client, Error, RequestOptions, UnknownCause};
 
 /// Options of a consumer.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct ConsumerOptions {
     /// Start position, used only if the group has no position yet. Default: the oldest message.
     pub start: StartPosition,
@@ -44,6 +43,7 @@ impl Default for ConsumerOptions {
 
 /// A message with its payload decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Record {
     /// Offset in the partition.
     pub offset: u64,
@@ -63,6 +63,7 @@ pub struct Record {
 
 /// Messages of one partition, leased to this consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Batch {
     /// The partition number.
     pub partition_id: u32,
@@ -70,13 +71,6 @@ pub struct Batch {
     pub lease_id: String,
     /// The messages, in offset order.
     pub records: Vec<Record>,
-}
-
-/// The response to a poll. It requires `messages`, so that a proxy's JSON is not an empty batch.
-#[derive(Deserialize)]
-struct Polled {
-    messages: Vec<Message>,
-    lease_id: Option<String>,
 }
 
 /// A member of a consumer group.
@@ -113,23 +107,17 @@ impl Consumer {
     /// counts as lost. If no node is left to try, the error is [`Error::Unknown`].
     pub async fn next_batch(&self) -> Result<Option<Batch>, Error> {
         let options = &self.options;
-        let request = ConsumeRequest {
-            topic_id: self.topic_id.clone(),
-            group_id: Some(self.group_id.clone()),
-            start: Some(options.start.clone()),
-            limit: options.limit,
-            partition_id: options.partition_id,
-            timeout_seconds: Some(options.timeout_seconds),
-            consumer_id: options.consumer_id.clone(),
-            lease_seconds: options.lease_seconds,
-            max_bytes: None,
-        };
-        let (read, waits) = (
-            RequestOptions::read(),
-            Duration::from_secs(options.timeout_seconds),
-        );
-        let polled = self.claims.poll(&self.client, &request, &read, waits);
-        let answer: Answer<Polled> = polled.await?;
+        let mut request = ConsumeRequest::default();
+        request.topic_id.clone_from(&self.topic_id);
+        request.group_id = Some(self.group_id.clone());
+        request.start = Some(options.start.clone());
+        request.limit = options.limit;
+        request.partition_id = options.partition_id;
+        request.timeout_seconds = Some(options.timeout_seconds);
+        request.consumer_id.clone_from(&options.consumer_id);
+        request.lease_seconds = options.lease_seconds;
+        let read = RequestOptions::read();
+        let answer = self.claims.poll(&self.client, &request, &read).await?;
         let Some(first) = answer.messages.first() else {
             return Ok(None);
         };
@@ -158,27 +146,21 @@ impl Consumer {
 
     /// Acknowledges all messages of the batch.
     pub async fn ack(&self, batch: &Batch) -> Result<(), Error> {
-        let request = AckRequest {
-            topic_id: self.topic_id.clone(),
-            group_id: self.group_id.clone(),
-            partition_id: Some(batch.partition_id),
-            consumer_id: self.options.consumer_id.clone(),
-            lease_id: Some(batch.lease_id.clone()),
-            ..AckRequest::default()
-        };
+        let mut request = AckRequest::default();
+        (request.topic_id, request.group_id) = (self.topic_id.clone(), self.group_id.clone());
+        request.partition_id = Some(batch.partition_id);
+        request.consumer_id.clone_from(&self.options.consumer_id);
+        request.lease_id = Some(batch.lease_id.clone());
         self.client.ack(&request).await.map(|_| ())
     }
 
     /// Releases all messages of the batch. They are delivered again after `delay_ms`.
     pub async fn nack(&self, batch: &Batch, delay_ms: u64) -> Result<(), Error> {
-        let request = NackRequest {
-            topic_id: self.topic_id.clone(),
-            group_id: self.group_id.clone(),
-            partition_id: Some(batch.partition_id),
-            lease_id: batch.lease_id.clone(),
-            offsets: None,
-            delay_ms: Some(delay_ms),
-        };
+        let mut request = NackRequest::default();
+        (request.topic_id, request.group_id) = (self.topic_id.clone(), self.group_id.clone());
+        request.partition_id = Some(batch.partition_id);
+        request.lease_id.clone_from(&batch.lease_id);
+        request.delay_ms = Some(delay_ms);
         self.client.nack(&request).await.map(|_| ())
     }
 }
@@ -189,7 +171,7 @@ impl TryFrom<&Message> for Record {
     fn try_from(message: &Message) -> Result<Record, base64::DecodeError> {
         Ok(Record {
             offset: message.offset,
-            payload: STANDARD.decode(&message.payload)?,
+            payload: STANDARD.decode(message.payload.as_str())?,
             key: message.key.clone(),
             user: message.user.clone(),
             op: message.op,

@@ -1,7 +1,7 @@
 //! Errors of a request.
 
 use api::ReceivedError;
-use released::ErrorCode;
+use types::ErrorCode;
 
 /// The reason why a request failed. The variants differ in whether the request can have taken
 /// effect.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::auth::{FileTicketRequest, TicketResponse};
 use api::{Param, SqlRequest, SqlResponse, paths};
 use bytes::Bytes;
-use released::file::FileReference;
 use reqwest::multipart::{Form, Part};
 use reqwest::{Body, Method, RequestBuilder};
+use types::file::FileReference;
 
 use crate::admin::query_value;
 use crate::options::{Answer, RequestOptions, named};
@@ -232,7 +232,16 @@ fn file_path(
 }
 
 fn form(request: &SqlRequest, files: Vec<Upload>) -> Result<Form, Error> {
-    let mut form = Form::new().text("sql", request.sql.clone());
+    let mut rest = request.clone();
+    (rest.sql, rest.params, rest.namespace_id) = (None, None, None);
+    rest.param_types.clear();
+    if rest != SqlRequest::default() {
+        let fields = "sql, params, param_types and namespace_id";
+        return Err(Error::Configuration(format!(
+            "a request with files can only have {fields}"
+        )));
+    }
+    let mut form = Form::new().text("sql", request.text().to_owned());
     if let Some(params) = &request.params {
         let params: Vec<&str> = params.iter().map(Param::json).collect();
         form = form.text("params", format!("[{}]", params.join(",")));

@@ -23,7 +23,12 @@
 //! # Ok(()) }
 //! ```
 //!
-//! This crate depends on `api` and HTTP only. It knows nothing about how the server works.
+//! This crate depends on `api`, `types` and HTTP only. It knows nothing about how the server works.
+
+#![allow(
+    clippy::field_reassign_with_default,
+    reason = "outside this workspace, the structs of `api` are `non_exhaustive`"
+)]
 
 mod admin;
 mod backup;
@@ -48,10 +53,10 @@ pub use consumer::{Batch, Consumer, ConsumerOptions, Record};
 pub use error::{Error, UnknownCause};
 pub use files::{Download, Upload};
 pub use options::{Answer, RequestOptions, Safety};
-pub use released::file::FileReference;
-pub use released::{ErrorCode, SqlState};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
+pub use types::file::FileReference;
+pub use types::{ErrorCode, SqlState};
 pub use worker::{
     Child, ChildFailed, ChildOutcome, ChildState, Failure, Job, JobState, JobStatus, JobWrite,
     Parent, RaceMember, RaceWinner, Signal, TokenWriter, WaitError, WakeHandler, WakeOptions,
@@ -89,8 +94,7 @@ impl Client {
     }
 
     /// Returns a client whose timeouts start again whenever long work makes progress: the
-    /// background job of a statement, a scan of the state, or the removal of a voter. Nodes of the
-    /// release f516a101 and earlier ignore this.
+    /// background job of a statement, a scan of the state, or the removal of a voter.
     #[must_use]
     pub fn patient(&self) -> Client {
         Client {

@@ -17,6 +17,7 @@ pub enum Safety {
 
 /// Options of one request. The default suits a write: linearizable, applied at most once.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct RequestOptions {
     /// Idempotency key. A repeated write with the same key changes nothing and returns the first
     /// response.
@@ -73,6 +74,7 @@ impl RequestOptions {
 
 /// A response body with its headers.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Answer<T> {
     /// The body.
     pub body: T,
@@ -85,6 +87,16 @@ pub struct Answer<T> {
 }
 
 impl<T> Answer<T> {
+    /// Returns a response from this URL that has neither a log index nor a node id.
+    pub fn new(body: T, url: String) -> Answer<T> {
+        Answer {
+            body,
+            index: None,
+            node: None,
+            url,
+        }
+    }
+
     /// Returns the same response with a converted body.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Answer<U> {
         Answer {

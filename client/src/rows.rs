@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::sql::RowFormat;
 use api::{ReceivedError, SqlRequest, SqlResponse, paths};
 use bytes::Bytes;
-use released::limits::{DEADLINE_MAX_MS, RESULT_ROW_MAX_BYTES};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
+use types::limits::{DEADLINE_MAX_MS, RESULT_ROW_MAX_BYTES};
 
 use crate::options::RequestOptions;
 use crate::send::{Call, OpenResponse, json, receive};
@@ -89,7 +89,7 @@ impl Client {
         let body = ResultBody { url, response };
         match is_streamed {
             true => Ok(body),
-            false => Err(body.unreadable("the node's version is too old to stream results")),
+            false => Err(body.unreadable(&format!("its content type is not {format}"))),
         }
     }
 }
@@ -167,15 +167,16 @@ fn failure(line: &[u8]) -> Option<ReceivedError> {
 
 #[cfg(test)]
 mod tests {
-    use released::ErrorCode;
+    use types::ErrorCode;
 
     use super::*;
 
     #[test]
     fn rows_are_no_errors() {
-        let error = released::Error::new(ErrorCode::SqlExecutionError, "division by zero");
-        let line = serde_json::to_vec(&api::error::sql_error(&error, 0.0)).unwrap();
-        let found = failure(&line).expect("is an error");
+        let error = types::Error::new(ErrorCode::SqlExecutionError, "division by zero");
+        let body = serde_json::to_string(&api::error::sql_error(&error)).unwrap();
+        let line = format!(r#"{{"status":"error","results":[],"took":0.0,"error":{body}}}"#);
+        let found = failure(line.as_bytes()).expect("is an error");
         assert_eq!(found.known_code(), Some(ErrorCode::SqlExecutionError));
         assert_eq!(found.message, error.message);
         for row in [

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use api::auth::{LoginRequest, LoginResponse};
 use api::{ReceivedError, headers, paths};
-use released::ErrorCode;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use types::ErrorCode;
 
 pub(crate) use self::commits::{Commits, KeyedCommit};
 use self::nodes::{Node, Nodes, REQUEST_SILENCE};
@@ -240,17 +240,15 @@ impl Sender {
         call: Call<'_>,
         attach: Attach<'_>,
     ) -> Result<Answer<T>, Error> {
-        self.send_after(None, call, attach, &mut None).await
+        self.send_after(None, call, attach).await
     }
 
-    /// Same as [`Sender::send_with`], but continues after a `first` attempt on another route. If
-    /// the server refuses the request, `reason` gets the case of the error's code.
+    /// Same as [`Sender::send_with`], but continues after a `first` attempt on another route.
     async fn send_after<T: DeserializeOwned>(
         &self,
         mut first: Option<Attempted<T>>,
         call: Call<'_>,
         attach: Attach<'_>,
-        reason: &mut Option<String>,
     ) -> Result<Answer<T>, Error> {
         let timeout = call.options.timeout;
         let timeout = timeout.unwrap_or(self.settings.request_timeout) + call.waits;
@@ -303,7 +301,6 @@ impl Sender {
                     return Err(AttemptError::Server(error).into_unknown());
                 }
                 Some(Attempt::Refused(refusal)) => {
-                    *reason = refusal.reason;
                     return Err(Error::Refused(Box::new(refusal.error)));
                 }
                 Some(Attempt::TokenExpired(error)) => {
@@ -424,10 +421,8 @@ impl Sender {
     /// Logs in and keeps the tokens. When they expire, the client logs in again with the same
     /// credentials.
     pub async fn login(&self, user: &str, password: &str) -> Result<Answer<LoginResponse>, Error> {
-        let request = LoginRequest {
-            user: user.to_owned(),
-            password: password.to_owned(),
-        };
+        let mut request = LoginRequest::default();
+        (request.user, request.password) = (user.to_owned(), password.to_owned());
         let options = self.status_options();
         let call = Call {
             method: Method::POST,

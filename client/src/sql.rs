@@ -13,24 +13,6 @@ use crate::options::{Answer, RequestOptions};
 use crate::send::{Call, json};
 use crate::{Client, Error};
 
-// A `ResultSet` cannot gain the fields `result_lost` and `rolled_back`. Every node also sends the
-// tags that these methods read.
-impl Answer<SqlResponse> {
-    /// Returns true if a write that was repeated with its idempotency key has taken effect, but its
-    /// results were too large to be stored. They then have neither rows nor counts.
-    pub fn is_result_lost(&self) -> bool {
-        let mut results = self.results.iter();
-        results.any(|result| result.tag.as_deref() == Some("DONE"))
-    }
-
-    /// Returns true if the last statement has rolled back. A COMMIT does that if a statement of its
-    /// transaction has failed.
-    pub fn is_rolled_back(&self) -> bool {
-        let last = self.results.last();
-        last.is_some_and(|result| result.tag.as_deref() == Some("ROLLBACK"))
-    }
-}
-
 impl Client {
     /// Runs statements that may write. They are retried only if they certainly had no effect. With
     /// [`RequestOptions::idempotent`], [`Client::execute`] also moves them away from a hung node.
@@ -72,15 +54,6 @@ impl Client {
     pub async fn execute_as<T: DeserializeOwned>(
         &self,
         request: &SqlRequest,
-        options: &RequestOptions,
-    ) -> Result<Answer<T>, Error> {
-        self.execute_json(request, options).await
-    }
-
-    /// Same as [`Client::execute_as`], for a body with fields that [`SqlRequest`] lacks.
-    pub async fn execute_json<T: DeserializeOwned>(
-        &self,
-        request: &(impl serde::Serialize + Sync),
         options: &RequestOptions,
     ) -> Result<Answer<T>, Error> {
         let call = Call {

@@ -82,7 +82,8 @@ impl Client {
         &self,
         partitions: Vec<TopicPartition>,
     ) -> Result<Answer<LatestOffsetsResponse>, Error> {
-        let request = LatestOffsetsRequest { partitions };
+        let mut request = LatestOffsetsRequest::default();
+        request.partitions = partitions;
         self.post(
             paths::TOPICS_LATEST_OFFSETS,
             &request,
@@ -134,6 +135,6 @@ mod tests {
     fn idempotency_keys_are_unique() {
         let (first, second) = (new_key(), new_key());
         assert_ne!(first, second);
-        assert!(first.len() <= released::limits::IDEMPOTENCY_KEY_MAX_BYTES);
+        assert!(first.len() <= types::limits::IDEMPOTENCY_KEY_MAX_BYTES);
     }
 }

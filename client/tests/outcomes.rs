@@ -10,10 +10,10 @@ use std::time::Duration;
 use client::api::SqlRequest;
 use client::api::topics::{AckRequest, ExtendRequest, NackRequest};
 use client::{Client, Consumer, ConsumerOptions, Error, RequestOptions, UnknownCause};
-use released::ErrorCode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use types::ErrorCode;
 
 /// The scripted server's reaction to one request.
 #[derive(Clone)]
@@ -511,13 +511,31 @@ async fn a_consumer_abandons_the_claims_of_lost_responses() {
 }
 
 #[tokio::test]
-async fn a_lost_result_and_a_rollback_are_told_by_their_tags() {
+async fn a_lost_result_and_a_rollback_are_told_apart() {
     let tags = ["DONE", "ROLLBACK", "COMMIT"];
-    let reply = |tag| json!({"status": "success", "results": [{"row_count": 0, "tag": tag}]});
+    let result = |tag| json!({"row_count": 0, "tag": tag, "result_lost": tag == "DONE"});
+    let reply = |tag| json!({"status": "success", "results": [result(tag)]});
     let node = FakeNode::start(tags.map(|tag| Reply::Json(200, reply(tag).to_string()))).await;
     let duet = client(&[&node.url]);
     for expected in [(true, false), (false, true), (false, false)] {
         let answer = duet.sql("COMMIT").await.unwrap();
         assert_eq!((answer.is_result_lost(), answer.is_rolled_back()), expected);
     }
+}
+
+#[tokio::test]
+async fn an_unknown_code_is_kept_and_follows_its_flags() {
+    let refusal = |retryable| {
+        let error = json!({"code": "NEW", "reason": "WHY", "message": "m", "retryable": retryable});
+        Reply::Json(409, json!({"status": "error", "error": error}).to_string())
+    };
+    let node = FakeNode::start([refusal(true), refusal(false)]).await;
+    let error = client(&[&node.url]).sql("DELETE FROM t").await.unwrap_err();
+    assert_eq!((error.code(), error.maybe_applied()), (None, false));
+    let received = error.received().unwrap();
+    assert_eq!(
+        (&*received.code, received.reason.as_deref()),
+        ("NEW", Some("WHY"))
+    );
+    assert_eq!(node.requests().len(), 2);
 }

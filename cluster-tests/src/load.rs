@@ -500,6 +500,7 @@ mod tests {
             Error::Refused(Box::new(ReceivedError {
                 status,
                 code: code.into(),
+                reason: None,
                 message: String::new(),
                 retryable,
                 maybe_applied: false,

@@ -1,4 +1,4 @@
-//! Error codes, and an error as the Rust client reports it.
+//! The error that all layers return to clients.
 //!
 //! An error code determines the HTTP status, and whether the same request can be sent again.
 //! [`Error`] also says whether the failed request may have been applied, which depends on where the
@@ -8,200 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::SqlState;
-
-/// The kind of an error. Clients see the result of [`ErrorCode::as_str`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ErrorCode {
-    /// The SQL text has a syntax error or an unknown statement. The message contains the position.
-    InvalidSql,
-    /// The SQL text contains no statement.
-    EmptySql,
-    /// A parameter is missing, unused or of an unsupported type.
-    InvalidParameter,
-    /// Parameters were sent with more than one statement.
-    ParamsWithBatch,
-    /// The request body, a field or a value in it is malformed.
-    InvalidInput,
-    /// The statement is valid, but failed during execution.
-    SqlExecutionError,
-    /// A table, namespace or topic named in SQL does not exist.
-    TableNotFound,
-    /// The statement would violate a PRIMARY KEY or UNIQUE constraint.
-    UniqueViolation,
-    /// The statement would store NULL in a NOT NULL column.
-    NotNullViolation,
-    /// The statement would violate a CHECK constraint.
-    CheckViolation,
-    /// The statement would violate a foreign key: a referenced row does not exist, or a row that it
-    /// deletes or changes is still referenced.
-    ForeignKeyViolation,
-    /// A value does not fit the column's type.
-    TypeMismatch,
-    /// A value, row or transaction is larger than its limit.
-    ValueTooLarge,
-    /// No `Authorization: Bearer` header.
-    MissingAuthorization,
-    /// The token was valid, but has expired.
-    TokenExpired,
-    /// The token is invalid, or the user or the password is wrong.
-    InvalidCredentials,
-    /// The caller's role does not allow the operation (on SQL routes).
-    PermissionDenied,
-    /// The caller's role does not allow the operation (on all other routes).
-    Forbidden,
-    /// An object named in the path or in the body does not exist.
-    NotFound,
-    /// The path does not support the HTTP method.
-    MethodNotAllowed,
-    /// The object already exists, or the state of the cluster does not allow the operation.
-    Conflict,
-    /// Concurrent writes prevented this write from committing. It changed nothing.
-    WriteConflict,
-    /// The lease has expired, or no longer holds the messages of the request.
-    LeaseLost,
-    /// The offset is beyond the end of the partition, or was removed by retention.
-    OffsetOutOfRange,
-    /// The body is larger than its limit.
-    BodyTooLarge,
-    /// The caller sends too many requests.
-    RateLimitExceeded,
-    /// The cluster had no leader with a quorum before the deadline.
-    ClusterUnavailable,
-    /// The node's queues are full.
-    Overloaded,
-    /// Too many disks are full. Writes that add data are refused.
-    DiskFull,
-    /// The deadline of the request has passed.
-    DeadlineExceeded,
-    /// The server has failed because of a bug or a broken disk.
-    InternalError,
-}
-
-impl ErrorCode {
-    /// All codes, for the generated error table and for tests.
-    pub const ALL: [ErrorCode; 31] = {
-        use ErrorCode::*;
-        [
-            InvalidSql,
-            EmptySql,
-            InvalidParameter,
-            ParamsWithBatch,
-            InvalidInput,
-            SqlExecutionError,
-            TableNotFound,
-            UniqueViolation,
-            NotNullViolation,
-            CheckViolation,
-            ForeignKeyViolation,
-            TypeMismatch,
-            ValueTooLarge,
-            MissingAuthorization,
-            TokenExpired,
-            InvalidCredentials,
-            PermissionDenied,
-            Forbidden,
-            NotFound,
-            MethodNotAllowed,
-            Conflict,
-            WriteConflict,
-            LeaseLost,
-            OffsetOutOfRange,
-            BodyTooLarge,
-            RateLimitExceeded,
-            ClusterUnavailable,
-            Overloaded,
-            DiskFull,
-            DeadlineExceeded,
-            InternalError,
-        ]
-    };
-
-    /// The code as clients see it.
-    pub const fn as_str(self) -> &'static str {
-        use ErrorCode::*;
-        match self {
-            InvalidSql => "INVALID_SQL",
-            EmptySql => "EMPTY_SQL",
-            InvalidParameter => "INVALID_PARAMETER",
-            ParamsWithBatch => "PARAMS_WITH_BATCH",
-            InvalidInput => "INVALID_INPUT",
-            SqlExecutionError => "SQL_EXECUTION_ERROR",
-            TableNotFound => "TABLE_NOT_FOUND",
-            UniqueViolation => "UNIQUE_VIOLATION",
-            NotNullViolation => "NOT_NULL_VIOLATION",
-            CheckViolation => "CHECK_VIOLATION",
-            ForeignKeyViolation => "FOREIGN_KEY_VIOLATION",
-            TypeMismatch => "TYPE_MISMATCH",
-            ValueTooLarge => "VALUE_TOO_LARGE",
-            MissingAuthorization => "MISSING_AUTHORIZATION",
-            TokenExpired => "TOKEN_EXPIRED",
-            InvalidCredentials => "INVALID_CREDENTIALS",
-            PermissionDenied => "PERMISSION_DENIED",
-            Forbidden => "FORBIDDEN",
-            NotFound => "NOT_FOUND",
-            MethodNotAllowed => "METHOD_NOT_ALLOWED",
-            Conflict => "CONFLICT",
-            WriteConflict => "WRITE_CONFLICT",
-            LeaseLost => "LEASE_LOST",
-            OffsetOutOfRange => "OFFSET_OUT_OF_RANGE",
-            BodyTooLarge => "BODY_TOO_LARGE",
-            RateLimitExceeded => "RATE_LIMIT_EXCEEDED",
-            ClusterUnavailable => "CLUSTER_UNAVAILABLE",
-            Overloaded => "OVERLOADED",
-            DiskFull => "DISK_FULL",
-            DeadlineExceeded => "DEADLINE_EXCEEDED",
-            InternalError => "INTERNAL_ERROR",
-        }
-    }
-
-    /// Parses the text form of a code. Returns `None` if this version does not know the code.
-    pub fn from_str_opt(text: &str) -> Option<ErrorCode> {
-        Self::ALL.into_iter().find(|code| code.as_str() == text)
-    }
-
-    /// The HTTP status of a response with this code.
-    pub const fn http_status(self) -> u16 {
-        use ErrorCode::*;
-        match self {
-            InvalidSql | EmptySql | InvalidParameter | ParamsWithBatch | InvalidInput
-            | SqlExecutionError | TableNotFound | UniqueViolation | NotNullViolation
-            | CheckViolation | ForeignKeyViolation | TypeMismatch | ValueTooLarge => 400,
-            MissingAuthorization | TokenExpired | InvalidCredentials => 401,
-            PermissionDenied | Forbidden => 403,
-            NotFound => 404,
-            MethodNotAllowed => 405,
-            Conflict | WriteConflict | LeaseLost => 409,
-            BodyTooLarge => 413,
-            OffsetOutOfRange => 416,
-            RateLimitExceeded => 429,
-            InternalError => 500,
-            ClusterUnavailable | Overloaded | DiskFull => 503,
-            DeadlineExceeded => 504,
-        }
-    }
-
-    /// Returns true if the same request may succeed when it is sent again.
-    pub const fn retryable(self) -> bool {
-        use ErrorCode::*;
-        match self {
-            WriteConflict | RateLimitExceeded | ClusterUnavailable | Overloaded | DiskFull
-            | DeadlineExceeded => true,
-            InvalidSql | EmptySql | InvalidParameter | ParamsWithBatch | InvalidInput
-            | SqlExecutionError | TableNotFound | UniqueViolation | NotNullViolation
-            | CheckViolation | ForeignKeyViolation | TypeMismatch | ValueTooLarge
-            | MissingAuthorization | TokenExpired | InvalidCredentials | PermissionDenied
-            | Forbidden | NotFound | MethodNotAllowed | Conflict | LeaseLost | OffsetOutOfRange
-            | BodyTooLarge | InternalError => false,
-        }
-    }
-}
-
-impl fmt::Display for ErrorCode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
+use crate::{ErrorCode, ErrorReason, SqlState};
 
 /// Machine-readable details of an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -220,6 +27,10 @@ pub struct ErrorDetails {
 struct RareDetails {
     subject: Subject,
     retry_after_seconds: Option<u32>,
+    /// See [`Error::after_commits`].
+    committed: Option<u32>,
+    /// True if only these commits have set `maybe_applied`.
+    is_certain: bool,
 }
 
 /// The objects that an error is about, such as a violated constraint.
@@ -243,6 +54,8 @@ pub struct Error {
     pub code: ErrorCode,
     /// Its cause. Clients see [`Error::sqlstate`].
     pub state: SqlState,
+    /// The case of the code, if it has several.
+    pub reason: Option<ErrorReason>,
     /// A description for people.
     pub message: String,
     /// True if the request may have been applied despite the error.
@@ -257,6 +70,11 @@ impl Error {
         Error {
             code,
             state: SqlState::of(code),
+            reason: match code {
+                ErrorCode::ValueTooLarge => Some(ErrorReason::SizeLimit),
+                ErrorCode::RateLimitExceeded => Some(ErrorReason::CallerLimit),
+                _ => None,
+            },
             message: message.into(),
             maybe_applied: false,
             details: ErrorDetails::default(),
@@ -270,9 +88,17 @@ impl Error {
         self
     }
 
-    /// Returns the state for clients. If the request may have been applied, it says only that.
+    /// Replaces the reason that follows from the code.
+    #[must_use]
+    pub fn because(mut self, reason: ErrorReason) -> Error {
+        self.reason = Some(reason);
+        self
+    }
+
+    /// Returns the state for clients. If the outcome is unknown, it says only that.
     pub fn sqlstate(&self) -> SqlState {
-        match self.maybe_applied {
+        let is_certain = self.details.rare.as_ref().is_some_and(|of| of.is_certain);
+        match self.maybe_applied && !is_certain {
             true => SqlState::OutcomeUnknown,
             false => self.state,
         }
@@ -289,7 +115,7 @@ impl Error {
     pub fn with_subject(mut self, subject: Subject) -> Error {
         let rare = RareDetails {
             subject,
-            retry_after_seconds: self.retry_after_seconds(),
+            ..*self.details.rare.take().unwrap_or_default()
         };
         self.details.rare = (rare != RareDetails::default()).then(|| Box::new(rare));
         self
@@ -335,7 +161,25 @@ impl Error {
     #[must_use]
     pub fn maybe_applied(mut self) -> Error {
         self.maybe_applied = true;
+        if let Some(rare) = &mut self.details.rare {
+            rare.is_certain = false;
+        }
         self
+    }
+
+    /// Says that the first `count` statements of the request have committed. The error keeps its
+    /// state.
+    #[must_use]
+    pub fn after_commits(mut self, count: u32) -> Error {
+        let rare = self.details.rare.get_or_insert_default();
+        (rare.committed, rare.is_certain) = (Some(count), !self.maybe_applied);
+        self.maybe_applied = true;
+        self
+    }
+
+    /// Returns the count of [`Error::after_commits`].
+    pub fn committed(&self) -> Option<u32> {
+        self.details.rare.as_ref()?.committed
     }
 
     /// Adds the number of the statement that failed.
@@ -368,7 +212,7 @@ impl Error {
         let mut error = SqlState::LimitExceeded.error(ErrorCode::RateLimitExceeded, message);
         let rare = error.details.rare.get_or_insert_default();
         rare.retry_after_seconds = Some(retry_after_seconds);
-        error
+        error.because(ErrorReason::MessageLimit)
     }
 
     /// Returns the wait of [`Error::over_quota`].
@@ -395,19 +239,24 @@ impl std::error::Error for Error {}
 /// The result of an operation for a client.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl SqlState {
+    /// Returns an error with this state.
+    pub fn error(self, code: ErrorCode, message: impl Into<String>) -> Error {
+        Error::new(code, message).with_state(self)
+    }
 
-    #[test]
-    fn every_code_has_its_own_name_which_parses() {
-        for (i, code) in ErrorCode::ALL.into_iter().enumerate() {
-            assert_eq!(ErrorCode::from_str_opt(code.as_str()), Some(code));
-            let others = &ErrorCode::ALL[i + 1..];
-            assert!(
-                others.iter().all(|o| o.as_str() != code.as_str()),
-                "{code} twice"
-            );
-        }
+    /// Returns `INVALID_SQL`: the statement is at fault.
+    pub fn invalid(self, message: impl Into<String>) -> Error {
+        self.error(ErrorCode::InvalidSql, message)
+    }
+
+    /// Returns `SQL_EXECUTION_ERROR`: the statement is valid, but impossible with this data.
+    pub fn failed(self, message: impl Into<String>) -> Error {
+        self.error(ErrorCode::SqlExecutionError, message)
+    }
+
+    /// Returns `TYPE_MISMATCH`: a value does not fit its type.
+    pub fn mismatch(self, message: impl Into<String>) -> Error {
+        self.error(ErrorCode::TypeMismatch, message)
     }
 }

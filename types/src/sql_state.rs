@@ -1,12 +1,11 @@
 //! SQLSTATE codes, from appendix A of PostgreSQL's manual. They are more precise than an
-//! [`ErrorCode`], and the place that creates an error chooses both.
-
-use crate::error::{Error, ErrorCode};
+//! [`crate::ErrorCode`], and the place that creates an error chooses both.
 
 macro_rules! states {
     ($($name:ident = $code:literal,)*) => {
         /// The cause of an error, as PostgreSQL's clients know it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
         pub enum SqlState {
             $(#[doc = $code] $name,)*
         }
@@ -33,11 +32,13 @@ macro_rules! states {
 states! {
     OutcomeUnknown = "08007",
     Unsupported = "0A000",
+    NoActiveHandler = "0Z002",
     CardinalityViolation = "21000",
     DataException = "22000",
     StringTooLong = "22001",
     NumberOutOfRange = "22003",
     NullNotAllowed = "22004",
+    ErrorInAssignment = "22005",
     InvalidDatetimeFormat = "22007",
     DatetimeOverflow = "22008",
     InvalidZoneOffset = "22009",
@@ -65,6 +66,7 @@ states! {
     UndefinedStatement = "26000",
     InvalidPassword = "28P01",
     DependentObjects = "2BP01",
+    NoReturnStatement = "2F005",
     UndefinedCursor = "34000",
     UndefinedSavepoint = "3B001",
     UndefinedSchema = "3F000",
@@ -104,55 +106,8 @@ states! {
     Cancelled = "57014",
     SessionEnded = "57P01",
     CannotConnectNow = "57P03",
+    RaiseException = "P0001",
+    NoDataFound = "P0002",
+    TooManyRows = "P0003",
     InternalError = "XX000",
-}
-
-impl SqlState {
-    /// Returns the state of errors with this code that name no other one.
-    pub const fn of(code: ErrorCode) -> SqlState {
-        use ErrorCode::*;
-        match code {
-            InvalidSql | EmptySql | ParamsWithBatch => SqlState::SyntaxError,
-            InvalidParameter | InvalidInput => SqlState::InvalidValue,
-            SqlExecutionError | OffsetOutOfRange => SqlState::DataException,
-            TableNotFound | NotFound => SqlState::UndefinedTable,
-            UniqueViolation => SqlState::UniqueViolation,
-            NotNullViolation => SqlState::NotNullViolation,
-            CheckViolation => SqlState::CheckViolation,
-            ForeignKeyViolation => SqlState::ForeignKeyViolation,
-            TypeMismatch => SqlState::InvalidText,
-            ValueTooLarge | BodyTooLarge => SqlState::LimitExceeded,
-            MissingAuthorization | TokenExpired | InvalidCredentials => SqlState::InvalidPassword,
-            PermissionDenied | Forbidden => SqlState::InsufficientPrivilege,
-            WriteConflict => SqlState::SerializationFailure,
-            // Not 40001, because the same transaction would fail again.
-            LeaseLost => SqlState::WrongState,
-            Conflict => SqlState::ObjectInUse,
-            RateLimitExceeded | Overloaded => SqlState::TooManyConnections,
-            DiskFull => SqlState::DiskFull,
-            ClusterUnavailable => SqlState::CannotConnectNow,
-            DeadlineExceeded => SqlState::Cancelled,
-            MethodNotAllowed | InternalError => SqlState::InternalError,
-        }
-    }
-
-    /// Returns an error with this state.
-    pub fn error(self, code: ErrorCode, message: impl Into<String>) -> Error {
-        Error::new(code, message).with_state(self)
-    }
-
-    /// Returns `INVALID_SQL`: the statement is at fault.
-    pub fn invalid(self, message: impl Into<String>) -> Error {
-        self.error(ErrorCode::InvalidSql, message)
-    }
-
-    /// Returns `SQL_EXECUTION_ERROR`: the statement is valid, but impossible with this data.
-    pub fn failed(self, message: impl Into<String>) -> Error {
-        self.error(ErrorCode::SqlExecutionError, message)
-    }
-
-    /// Returns `TYPE_MISMATCH`: a value does not fit its type.
-    pub fn mismatch(self, message: impl Into<String>) -> Error {
-        self.error(ErrorCode::TypeMismatch, message)
-    }
 }

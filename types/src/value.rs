@@ -1,13 +1,20 @@
-//! Column types. Their names and properties are those of the server's types.
+//! Column types and values.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-pub use types_server::value::{DECIMAL_PRECISION_MAX, TypeName};
-use types_server::value::{DataType as ServerType, ElementType as ServerElement};
 
-use crate::numeric::Digits;
-use crate::opaque::{self, OpaqueType};
+use crate::Feature;
+use crate::enum_type::EnumLabel;
+use crate::infinity;
+use crate::interval::Interval;
+use crate::limits::ARRAY_DIMENSIONS_MAX;
+use crate::numeric::{Digits, Numeric};
+use crate::opaque::{self, OpaqueType, OpaqueValue};
+
+/// Maximum number of digits of a DECIMAL.
+pub const DECIMAL_PRECISION_MAX: u8 = 38;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -70,20 +77,28 @@ pub enum DataType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "DataType", into = "DataType")]
 pub struct ElementType {
-    of: ServerElement,
+    /// Position in [`DataType::ALL`].
+    index: u8,
+    /// Precision and scale of a DECIMAL.
+    digits: (u8, u8),
+    /// Number of dimensions of each element, which is 0 if the elements are no arrays.
+    dimensions: u8,
 }
 
 impl ElementType {
     /// Returns the number of dimensions of an array whose elements have this type.
     pub fn dimensions(self) -> usize {
-        self.of.dimensions()
+        usize::from(self.dimensions) + 1
     }
 
-    /// Returns the type of the elements of an array with the same values in these dimensions.
+    /// Returns the type of the elements of an array that contains the same values, but has this
+    /// number of dimensions, from 1 to [`ARRAY_DIMENSIONS_MAX`].
     #[must_use]
     pub fn with_dimensions(self, dimensions: usize) -> ElementType {
+        let dimensions = dimensions.clamp(1, ARRAY_DIMENSIONS_MAX) - 1;
         ElementType {
-            of: self.of.with_dimensions(dimensions),
+            dimensions: u8::try_from(dimensions).unwrap_or_default(),
+            ..self
         }
     }
 
@@ -101,19 +116,84 @@ pub struct NoElementType(pub DataType);
 impl TryFrom<DataType> for ElementType {
     type Error = NoElementType;
 
-    fn try_from(element: DataType) -> Result<ElementType, NoElementType> {
-        let of = element
-            .of_server()
-            .try_into()
-            .map_err(|_| NoElementType(element))?;
-        Ok(ElementType { of })
+    fn try_from(of: DataType) -> Result<ElementType, NoElementType> {
+        let (digits, plain) = match of {
+            DataType::Array(row) if row.dimensions() < ARRAY_DIMENSIONS_MAX => {
+                return Ok(row.with_dimensions(row.dimensions() + 1));
+            }
+            DataType::File | DataType::Numeric(Some(_)) => return Err(NoElementType(of)),
+            DataType::Decimal { precision, scale } => ((precision, scale), DECIMAL),
+            other => ((0, 0), other),
+        };
+        let index = DataType::ALL.iter().position(|known| *known == plain);
+        let index = index.and_then(|index| u8::try_from(index).ok());
+        let index = index.ok_or(NoElementType(of))?;
+        Ok(ElementType {
+            index,
+            digits,
+            dimensions: 0,
+        })
     }
 }
 
 impl From<ElementType> for DataType {
-    fn from(element: ElementType) -> DataType {
-        DataType::known(element.of.into()).expect("an element type is made from a known type")
+    fn from(of: ElementType) -> DataType {
+        if let Some(dimensions) = of.dimensions.checked_sub(1) {
+            return DataType::Array(ElementType { dimensions, ..of });
+        }
+        match DataType::ALL.get(usize::from(of.index)) {
+            Some(DataType::Decimal { .. }) => DataType::Decimal {
+                precision: of.digits.0,
+                scale: of.digits.1,
+            },
+            Some(plain) => *plain,
+            None => unreachable!("the index was found in the list"),
+        }
     }
+}
+
+/// DECIMAL in [`DataType::ALL`].
+const DECIMAL: DataType = DataType::Decimal {
+    precision: DECIMAL_PRECISION_MAX,
+    scale: 0,
+};
+
+/// PostgreSQL's names and object ids of arrays, by the position of the type of their elements in
+/// [`DataType::BUILT_IN`].
+const ARRAYS: [(&str, u32); DataType::BUILT_IN.len()] = [
+    ("boolean[]", 1000),
+    ("smallint[]", 1005),
+    ("integer[]", 1007),
+    ("bigint[]", 1016),
+    ("real[]", 1021),
+    ("double precision[]", 1022),
+    ("numeric[]", 1231),
+    ("text[]", 1009),
+    ("timestamp[]", 1115),
+    ("datetime[]", 1185),
+    ("date[]", 1182),
+    ("time[]", 1183),
+    ("uuid[]", 2951),
+    ("json[]", 3807),
+    ("bytea[]", 1001),
+    ("file[]", 199),
+    ("numeric[]", 1231),
+    ("interval[]", 1187),
+];
+
+/// The names of a type, and its object id in PostgreSQL.
+#[derive(Debug)]
+pub struct TypeName {
+    /// The name in SQL, without a precision: `BIGINT`.
+    pub sql: &'static str,
+    /// Other names of the type in SQL: `INT8`.
+    pub aliases: &'static [&'static str],
+    /// The name in PostgreSQL's error messages: `bigint`. FILE exists only in Duet.
+    pub postgres: &'static str,
+    /// The name in the schema of an HTTP response: `BigInt`.
+    pub api: &'static str,
+    /// PostgreSQL's object id of the type: 20. FILE has that of JSON.
+    pub oid: u32,
 }
 
 impl DataType {
@@ -121,11 +201,12 @@ impl DataType {
     /// NUMERIC none.
     pub const ALL: [DataType; DataType::BUILT_IN.len() + opaque::TYPES.len()] = {
         let mut all = [DataType::Boolean; DataType::BUILT_IN.len() + opaque::TYPES.len()];
-        let (built_in, rest) = all.split_at_mut(DataType::BUILT_IN.len());
-        built_in.copy_from_slice(&DataType::BUILT_IN);
         let mut at = 0;
-        while at < rest.len() {
-            rest[at] = DataType::Opaque(OpaqueType::at(at));
+        while at < all.len() {
+            all[at] = match at.checked_sub(DataType::BUILT_IN.len()) {
+                Some(index) => DataType::Opaque(OpaqueType::at(index)),
+                None => DataType::BUILT_IN[at],
+            };
             at += 1;
         }
         all
@@ -139,10 +220,7 @@ impl DataType {
         DataType::BigInt,
         DataType::Float,
         DataType::Double,
-        DataType::Decimal {
-            precision: DECIMAL_PRECISION_MAX,
-            scale: 0,
-        },
+        DECIMAL,
         DataType::Text,
         DataType::Timestamp,
         DataType::DateTime,
@@ -158,84 +236,304 @@ impl DataType {
 
     /// Returns the names of the type, and its object id.
     pub const fn name(self) -> TypeName {
-        self.of_server().name()
+        let (sql, aliases, postgres, api, oid): (_, &[&str], _, _, _) = match self {
+            DataType::Boolean => ("BOOLEAN", &["BOOL"], "boolean", "Boolean", 16),
+            DataType::SmallInt => ("SMALLINT", &["INT2"], "smallint", "SmallInt", 21),
+            DataType::Int => ("INT", &["INTEGER", "INT4"], "integer", "Int", 23),
+            DataType::BigInt => ("BIGINT", &["INT8"], "bigint", "BigInt", 20),
+            DataType::Float => ("REAL", &["FLOAT4"], "real", "Float", 700),
+            DataType::Double => ("DOUBLE", &["FLOAT8"], "double precision", "Double", 701),
+            DataType::Decimal { .. } => ("DECIMAL", &[], "numeric", "Decimal", 1700),
+            DataType::Numeric(_) => ("NUMERIC", &[], "numeric", "Numeric", 1700),
+            DataType::Text => ("TEXT", &["STRING", "VARCHAR"], "text", "Text", 25),
+            DataType::Timestamp => ("TIMESTAMP", &[], "timestamp", "Timestamp", 1114),
+            DataType::DateTime => (
+                "DATETIME",
+                &["TIMESTAMPTZ"],
+                "timestamp with time zone",
+                "DateTime",
+                1184,
+            ),
+            DataType::Date => ("DATE", &[], "date", "Date", 1082),
+            DataType::Time => ("TIME", &[], "time", "Time", 1083),
+            DataType::Interval => ("INTERVAL", &[], "interval", "Interval", 1186),
+            DataType::Uuid => ("UUID", &[], "uuid", "Uuid", 2950),
+            // Use the object id of JSONB, because the values have its operators, and ORMs expect
+            // them.
+            DataType::Json => ("JSON", &["JSONB"], "json", "Json", 3802),
+            DataType::Bytes => ("BYTES", &["BYTEA"], "bytea", "Bytes", 17),
+            DataType::File => ("FILE", &[], "file", "File", 114),
+            // Each enum type has its own name and object id. Code that does not know the enum type
+            // uses this name, and the object id of TEXT.
+            DataType::Enum => ("ENUM", &[], "enum", "Text", 25),
+            DataType::Array(of) => {
+                let index = of.index as usize;
+                let (postgres, oid) = match index.checked_sub(ARRAYS.len()) {
+                    Some(index) => opaque::TYPES[index].array,
+                    None => ARRAYS[index],
+                };
+                ("ARRAY", &[], postgres, "Array", oid)
+            }
+            // HTTP clients get these values as texts, and the object id of the type with them.
+            DataType::Opaque(of) => {
+                let of = of.definition();
+                (of.sql, &[], of.postgres, "Text", of.oid)
+            }
+        };
+        TypeName {
+            sql,
+            aliases,
+            postgres,
+            api,
+            oid,
+        }
     }
 
     /// Returns true for the integer, floating-point and exact decimal types.
     pub const fn is_numeric(self) -> bool {
-        self.of_server().is_numeric()
+        matches!(
+            self,
+            DataType::SmallInt
+                | DataType::Int
+                | DataType::BigInt
+                | DataType::Float
+                | DataType::Double
+                | DataType::Decimal { .. }
+                | DataType::Numeric(_)
+        )
     }
 
     /// Returns true for the integer types: SMALLINT, INT and BIGINT.
     pub const fn is_whole(self) -> bool {
-        self.of_server().is_whole()
+        matches!(self, DataType::SmallInt | DataType::Int | DataType::BigInt)
     }
 
     /// Returns true if values can be in a primary key or an index.
     pub const fn is_indexable(self) -> bool {
-        self.of_server().is_indexable()
+        !matches!(self, DataType::Json | DataType::File | DataType::Array(_))
     }
 
     /// Returns the first version of apply whose builds know the type.
     pub fn apply_version(self) -> u32 {
-        self.of_server().apply_version()
+        match self {
+            DataType::Boolean
+            | DataType::SmallInt
+            | DataType::Int
+            | DataType::BigInt
+            | DataType::Float
+            | DataType::Double
+            | DataType::Decimal { .. }
+            | DataType::Text
+            | DataType::Timestamp
+            | DataType::DateTime
+            | DataType::Date
+            | DataType::Time
+            | DataType::Uuid
+            | DataType::Json
+            | DataType::Bytes
+            | DataType::File => 1,
+            DataType::Numeric(Some(digits)) if !digits.is_plain() => Feature::AnyScale.version(),
+            DataType::Enum | DataType::Numeric(_) => Feature::EnumsAndArrays.version(),
+            DataType::Interval => Feature::Intervals.version(),
+            DataType::Array(of) => {
+                let of_arrays = if of.dimensions() > 1 {
+                    Feature::Dimensions.version()
+                } else {
+                    Feature::EnumsAndArrays.version()
+                };
+                of.innermost().apply_version().max(of_arrays)
+            }
+            DataType::Opaque(of) => of.definition().apply_version,
+        }
     }
 
     /// Finds a type by its SQL name or an alias, in upper case.
     pub fn by_name(name: &str) -> Option<DataType> {
-        ServerType::by_name(name).and_then(DataType::known)
-    }
-
-    /// Returns `None` for a type that this enum lacks. `of` must not be a NUMERIC(p, s) or an enum.
-    fn known(of: ServerType) -> Option<DataType> {
-        match of {
-            ServerType::Array(of) => Some(DataType::Array(ElementType { of })),
-            ServerType::Decimal { precision, scale } => {
-                Some(DataType::Decimal { precision, scale })
-            }
-            _ => DataType::ALL
-                .into_iter()
-                .find(|known| known.of_server() == of),
-        }
-    }
-
-    const fn of_server(self) -> ServerType {
-        match self {
-            DataType::Boolean => ServerType::Boolean,
-            DataType::SmallInt => ServerType::SmallInt,
-            DataType::Int => ServerType::Int,
-            DataType::BigInt => ServerType::BigInt,
-            DataType::Float => ServerType::Float,
-            DataType::Double => ServerType::Double,
-            DataType::Text => ServerType::Text,
-            DataType::Timestamp => ServerType::Timestamp,
-            DataType::DateTime => ServerType::DateTime,
-            DataType::Date => ServerType::Date,
-            DataType::Time => ServerType::Time,
-            DataType::Uuid => ServerType::Uuid,
-            DataType::Json => ServerType::Json,
-            DataType::Bytes => ServerType::Bytes,
-            DataType::File => ServerType::File,
-            DataType::Enum => ServerType::Enum,
-            DataType::Interval => ServerType::Interval,
-            DataType::Decimal { precision, scale } => ServerType::Decimal { precision, scale },
-            DataType::Array(element) => ServerType::Array(element.of),
-            DataType::Numeric(digits) => ServerType::Numeric(digits),
-            DataType::Opaque(of) => ServerType::Opaque(of),
-        }
-    }
-}
-
-impl From<DataType> for ServerType {
-    fn from(of: DataType) -> ServerType {
-        of.of_server()
+        DataType::ALL.into_iter().find(|data_type| {
+            let known = data_type.name();
+            known.sql == name || known.aliases.contains(&name)
+        })
     }
 }
 
 /// Formats the type as SQL spells it, such as `DECIMAL(10,2)`.
 impl fmt::Display for DataType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.of_server().fmt(f)
+        if let DataType::Array(of) = self {
+            return write!(f, "{}[]", DataType::from(*of));
+        }
+        f.write_str(self.name().sql)?;
+        match self {
+            DataType::Decimal { precision, scale } => write!(f, "({precision},{scale})"),
+            DataType::Numeric(Some(Digits { precision, scale })) => {
+                write!(f, "({precision},{scale})")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A value of a column. `PartialEq` compares the representation, but NaN differs from NaN; see
+/// [`Value::are_identical`]. The query engine implements SQL comparison.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// SQL NULL, of any type.
+    Null,
+    /// BOOLEAN.
+    Boolean(bool),
+    /// SMALLINT.
+    SmallInt(i16),
+    /// INT.
+    Int(i32),
+    /// BIGINT.
+    BigInt(i64),
+    /// REAL.
+    Float(f32),
+    /// DOUBLE.
+    Double(f64),
+    /// DECIMAL: `unscaled` × 10^-`scale`.
+    Decimal {
+        /// The digits without the decimal point.
+        unscaled: i128,
+        /// Number of digits after the decimal point.
+        scale: u8,
+    },
+    /// TEXT.
+    Text(String),
+    /// TIMESTAMP: microseconds since 1970-01-01T00:00:00Z, or an infinite time ([`infinity`]).
+    Timestamp(i64),
+    /// DATETIME: microseconds since 1970-01-01T00:00:00Z, or an infinite time.
+    DateTime(i64),
+    /// DATE: days since 1970-01-01, or an infinite date.
+    Date(i32),
+    /// TIME: microseconds since midnight.
+    Time(i64),
+    /// UUID.
+    Uuid([u8; 16]),
+    /// JSON text.
+    Json(String),
+    /// BYTES.
+    Bytes(Vec<u8>),
+    /// FILE: the reference as JSON text.
+    File(String),
+    /// A label of an enum type.
+    Enum(Arc<EnumLabel>),
+    /// The elements of an array. Each element is NULL or has the common type of the elements. In an
+    /// array with several dimensions, they are arrays of the same length and none is NULL.
+    Array(Vec<Value>),
+    /// NUMERIC.
+    Numeric(Numeric),
+    /// INTERVAL.
+    Interval(Interval),
+    /// A value whose type a single file defines.
+    Opaque(OpaqueValue),
+}
+
+impl Value {
+    /// Returns true for SQL NULL.
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+
+    /// Returns true if two lists have values with the same representation. Unlike with `==`, NaN is
+    /// identical to NaN, and -0 is not identical to 0.
+    pub fn are_identical(left: &[Value], right: &[Value]) -> bool {
+        let same = |a: f64, b: f64| a.to_bits() == b.to_bits() || (a.is_nan() && b.is_nan());
+        left.len() == right.len()
+            && left.iter().zip(right).all(|pair| match pair {
+                (Value::Float(a), Value::Float(b)) => same(f64::from(*a), f64::from(*b)),
+                (Value::Double(a), Value::Double(b)) => same(*a, *b),
+                (Value::Array(a), Value::Array(b)) => Value::are_identical(a, b),
+                (a, b) => a == b,
+            })
+    }
+
+    /// Returns the first version of apply whose builds can read the value, if they know its type.
+    pub fn apply_version(&self) -> u32 {
+        let is_infinite = match self {
+            Value::Timestamp(micros) | Value::DateTime(micros) => {
+                infinity::of_time(*micros).is_some()
+            }
+            Value::Date(days) => infinity::of_date(*days).is_some(),
+            Value::Numeric(number) => !number.is_finite(),
+            Value::Array(elements) => {
+                let versions = elements.iter().map(Value::apply_version);
+                return versions.max().unwrap_or(1);
+            }
+            _ => false,
+        };
+        if is_infinite {
+            Feature::Infinity.version()
+        } else {
+            1
+        }
+    }
+
+    /// Returns the memory that a value needs in addition to the `Value` itself, in bytes. Only
+    /// texts, BYTES, NUMERICs, arrays and the types of [`crate::opaque`] need any. Ignores the
+    /// labels of enum values, which are shared.
+    pub fn text_bytes(&self) -> usize {
+        match self {
+            Value::Text(text) | Value::Json(text) | Value::File(text) => text.len(),
+            Value::Bytes(bytes) => bytes.len(),
+            Value::Numeric(number) => number.as_str().len(),
+            Value::Opaque(value) => value.bytes().len(),
+            Value::Array(elements) => {
+                size_of_val(elements.as_slice())
+                    + elements.iter().map(Value::text_bytes).sum::<usize>()
+            }
+            Value::Null
+            | Value::Boolean(_)
+            | Value::SmallInt(_)
+            | Value::Int(_)
+            | Value::BigInt(_)
+            | Value::Float(_)
+            | Value::Double(_)
+            | Value::Decimal { .. }
+            | Value::Timestamp(_)
+            | Value::DateTime(_)
+            | Value::Date(_)
+            | Value::Time(_)
+            | Value::Uuid(_)
+            | Value::Enum(_)
+            | Value::Interval(_) => 0,
+        }
+    }
+
+    /// Returns the type of the value, or `None` for NULL. A DECIMAL has the largest precision. An
+    /// array that is empty or contains only NULL counts as an array of texts.
+    pub fn data_type(&self) -> Option<DataType> {
+        Some(match self {
+            Value::Null => return None,
+            Value::Boolean(_) => DataType::Boolean,
+            Value::SmallInt(_) => DataType::SmallInt,
+            Value::Int(_) => DataType::Int,
+            Value::BigInt(_) => DataType::BigInt,
+            Value::Float(_) => DataType::Float,
+            Value::Double(_) => DataType::Double,
+            Value::Decimal { scale, .. } => DataType::Decimal {
+                precision: DECIMAL_PRECISION_MAX,
+                scale: *scale,
+            },
+            Value::Text(_) => DataType::Text,
+            Value::Timestamp(_) => DataType::Timestamp,
+            Value::DateTime(_) => DataType::DateTime,
+            Value::Date(_) => DataType::Date,
+            Value::Time(_) => DataType::Time,
+            Value::Uuid(_) => DataType::Uuid,
+            Value::Json(_) => DataType::Json,
+            Value::Bytes(_) => DataType::Bytes,
+            Value::File(_) => DataType::File,
+            Value::Enum(_) => DataType::Enum,
+            Value::Numeric(_) => DataType::Numeric(None),
+            Value::Interval(_) => DataType::Interval,
+            Value::Opaque(value) => DataType::Opaque(value.of()),
+            Value::Array(elements) => {
+                let of = elements.iter().find_map(Value::data_type);
+                let of = of.unwrap_or(DataType::Text);
+                DataType::Array(ElementType::try_from(of).ok()?)
+            }
+        })
     }
 }
 
@@ -244,11 +542,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_is_found_by_its_name_and_in_its_arrays() {
-        for of in DataType::ALL {
-            assert_eq!(DataType::by_name(of.name().sql), Some(of));
-            let innermost = ElementType::try_from(of).map(|row| row.with_dimensions(2).innermost());
-            assert_eq!(innermost.ok(), (of != DataType::File).then_some(of));
+    fn no_two_types_have_the_same_name() {
+        for data_type in DataType::ALL {
+            let name = data_type.name();
+            for known in name.aliases.iter().chain([&name.sql]) {
+                assert_eq!(DataType::by_name(known), Some(data_type));
+            }
         }
+    }
+
+    #[test]
+    fn the_elements_of_an_array_can_be_arrays() {
+        let mut of = DataType::Int;
+        for dimensions in 1..=ARRAY_DIMENSIONS_MAX {
+            let element = ElementType::try_from(of).expect("can be an element");
+            assert_eq!(DataType::from(element), of);
+            assert_eq!(element.dimensions(), dimensions);
+            assert_eq!(element.innermost(), DataType::Int);
+            of = DataType::Array(element);
+            assert_eq!(of.to_string(), format!("INT{}", "[]".repeat(dimensions)));
+            assert_eq!(of.name().oid, 1007);
+            let json = serde_json::to_string(&of).expect("is JSON");
+            let read: DataType = serde_json::from_str(&json).expect("is a type");
+            assert_eq!(read, of);
+        }
+        assert_eq!(ElementType::try_from(of), Err(NoElementType(of)));
     }
 }

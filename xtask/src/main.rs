@@ -66,7 +66,6 @@ usage: cargo xtask COMMAND
                         version for this machine, --out DIR is another directory, and with
                         --all-platforms the npm package depends on the binaries of all platforms
   record-release COMMIT write the data, backups and interface of a release to cluster-tests/releases
-  rust-items COMMIT     print the public items of `api` and `client` in a commit
   readme                run the commands of README.md and docs/walkthrough.md
   verify                check formatting, lints and house rules without changing files
   fix                   format, and apply the linters' suggestions
@@ -125,7 +124,6 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             | "bench"
             | "dist"
             | "record-release"
-            | "rust-items"
     );
     if !takes_args && !args.is_empty() {
         return Err(Usage(format!("`{command}` takes no arguments")).into());
@@ -185,10 +183,6 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             prepare(&workspace)?;
             setup::ensure_cluster_tests()?;
             releases::record(&workspace, commit)?;
-        }
-        "rust-items" => {
-            let items = releases::rust_items(&workspace, commit(command, args)?)?;
-            print!("{items}");
         }
         "verify" => verify(&workspace.linting())?,
         "fix" => {
@@ -280,6 +274,9 @@ fn fix(workspace: &Workspace) -> Result<()> {
 fn ci(workspace: &Workspace) -> Result<()> {
     Steps::timed(workspace, |steps| {
         check_sources(workspace, steps)?;
+        // Beside the other crates, `api` has the feature `exhaustive`, which programs lack.
+        let alone = ["--quiet", "--locked", "--package=duetdb"];
+        steps.run("Rust SDK alone", || workspace.cargo("check", &alone))?;
         test::run(workspace, &test::Options::default(), steps)
     })
 }

@@ -32,7 +32,7 @@ const REQUEST_MAX_BYTES: usize = 1024 * 1024;
 const QUEUE_MAX_COMMITS: usize = 4_096;
 /// Room for the key, the trace and the field names of a commit.
 const FRAME_BYTES: usize = 256;
-/// Time for which commits go singly after an older node or a proxy has refused the route.
+/// Time for which commits go singly after a proxy has refused the route.
 const SINGLY_TIME: Duration = Duration::from_secs(60);
 
 /// An SQL request that has the same bytes on both routes.
@@ -44,8 +44,6 @@ pub(crate) struct KeyedCommit {
     request: Box<RawValue>,
     #[serde(skip)]
     attempts: AtomicU32,
-    #[serde(skip)]
-    reason: Mutex<Option<String>>,
 }
 
 impl KeyedCommit {
@@ -56,18 +54,12 @@ impl KeyedCommit {
             traceparent: trace::traceparent(),
             request: to_raw_value(body).map_err(not_json)?,
             attempts: AtomicU32::new(0),
-            reason: Mutex::default(),
         }))
     }
 
     /// Returns the number of its attempts on both routes.
     pub fn attempts(&self) -> u32 {
         self.attempts.load(Ordering::Relaxed)
-    }
-
-    /// Returns the `reason` of the error with which the server has refused it.
-    pub fn reason(&self) -> Option<String> {
-        lock(&self.reason).clone()
     }
 }
 
@@ -176,10 +168,7 @@ impl Commits {
         };
         let options = RequestOptions::idempotent(commit.idempotency_key.as_str());
         let call = post(paths::SQL, &options);
-        let (sender, mut reason) = (&self.route.sender, None);
-        let sent = sender.send_after(first, call, &attach, &mut reason).await;
-        *lock(&commit.reason) = reason;
-        sent
+        self.route.sender.send_after(first, call, &attach).await
     }
 
     async fn share(&self, commit: &Arc<KeyedCommit>) -> Reply {

@@ -1,4 +1,4 @@
-//! Reads the parts of an error response for which the released [`ReceivedError`] has no field.
+//! Tells the error responses of nodes from those of proxies.
 
 use api::ReceivedError;
 use serde_json::Value;
@@ -11,8 +11,6 @@ const TARGET_MAX_CHARS: usize = 500;
 /// A response with an error status.
 pub struct Refusal {
     pub error: ReceivedError,
-    /// The case of the error's code, if the node has sent one.
-    pub reason: Option<String>,
     /// True if something other than a node has sent it, such as a proxy.
     pub is_foreign: bool,
 }
@@ -25,7 +23,6 @@ impl Refusal {
         let nested = body.get("error").filter(|error| error.is_object());
         let fields = nested.unwrap_or(&body);
         Refusal {
-            reason: fields["reason"].as_str().map(str::to_owned),
             // The JSON errors of gateways often have a `code` too.
             is_foreign: error.code.is_empty() || !fields["retryable"].is_boolean(),
             error,

@@ -56,6 +56,7 @@ impl Deadline<'_> {
 }
 
 /// The reason why an attempt failed.
+#[expect(clippy::large_enum_variant, reason = "a request keeps only one")]
 pub enum AttemptError {
     Connection { url: String, reason: String },
     Unreadable { url: String, reason: String },

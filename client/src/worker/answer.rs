@@ -241,7 +241,8 @@ impl Answer {
         if !self.needs_sender() || !is_due(&self.state.borrow()) {
             return None;
         }
-        let mut write = AppendWrite::new(&self.table, COLUMNS.map(String::from).into(), Vec::new());
+        let mut write = AppendWrite::default();
+        (write.table, write.columns) = (self.table.clone(), COLUMNS.map(String::from).into());
         let (fence, user) = (self.lease.fence(), self.lease.message.user.clone());
         let names = [&write.table, &fence.topic_id, &fence.group_id];
         let names = names.into_iter().chain([&fence.lease_id]).chain(&user);

@@ -22,7 +22,7 @@ use crate::{Error, RequestOptions};
 const SLOW: Duration = Duration::from_millis(200);
 /// Longest time for which one request waits for a cancel.
 const POLL_SECONDS: u64 = 5;
-/// Pause after an error that a retry does not cure, such as that of an older node.
+/// Pause after an error that a retry does not cure.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
 /// The leases of cancelled messages, each with the end of its grace time.

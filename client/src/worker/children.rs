@@ -14,7 +14,7 @@ pub struct Child {
 }
 
 /// The job that has spawned a child.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Parent {
     /// The topic of the parent, with its namespace.
@@ -22,12 +22,23 @@ pub struct Parent {
     /// The consumer group of the parent.
     pub group: String,
     /// The partition of the parent's message.
-    #[serde(rename = "partition_id")]
     pub partition: u32,
     /// The offset of the parent's message in its partition.
     pub offset: u64,
     /// The [name](Child::name) by which the parent knows the child.
     pub name: String,
+}
+
+impl From<api::topics::Parent> for Parent {
+    fn from(parent: api::topics::Parent) -> Parent {
+        Parent {
+            topic: parent.topic,
+            group: parent.group,
+            partition: parent.partition_id,
+            offset: parent.offset,
+            name: parent.name,
+        }
+    }
 }
 
 /// The state of a child at the end of a join.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use api::workers::{NextMessages, PayloadFormat, SqlBody, SqlStatement};
-use api::{SqlRequest, paths};
-use released::ErrorCode;
-use released::limits::DEADLINE_MAX_MS;
+use api::sql::{NextMessages, SqlStatement};
+use api::topics::PayloadFormat;
+use api::{ConsumeResponse, SqlRequest, paths};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use types::ErrorCode;
+use types::limits::DEADLINE_MAX_MS;
 
-use super::lease::{Delivery, Lease, WORKER_NAME};
+use super::lease::{Lease, WORKER_NAME};
 use super::write::{Request, Write, requests};
 use crate::lock::lock;
 use crate::send::{Commits, KeyedCommit};
@@ -20,42 +21,14 @@ use crate::{Client, Error, RequestOptions};
 const UPLOAD_STEP_TIME: Duration = Duration::from_millis(250);
 const UPLOAD_STEP_BYTES: usize = 64 * 1024;
 
-#[derive(Serialize)]
-struct Commit {
-    #[serde(flatten)]
-    body: SqlBody,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    claim_id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    consumer_id: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    column_types: Option<bool>,
-}
-
 #[derive(Deserialize)]
 struct Committed {
-    next: Option<Delivery>,
+    next: Option<ConsumeResponse>,
 }
 
 #[derive(Serialize)]
 struct Statements<'a> {
     statements: &'a [SqlStatement],
-}
-
-/// The error of a commit.
-pub struct CommitError {
-    pub error: Error,
-    /// The case of the error's code. Only a commit that fits into one request has it.
-    pub reason: Option<String>,
-}
-
-impl From<Error> for CommitError {
-    fn from(error: Error) -> CommitError {
-        CommitError {
-            error,
-            reason: None,
-        }
-    }
 }
 
 /// Commits the writes with `own`, which is an ACK, a STEP or a SPAWN. With `wants_next`, a commit
@@ -66,7 +39,7 @@ pub async fn commit(
     own: SqlStatement,
     mut writes: Vec<Write>,
     wants_next: bool,
-) -> Result<Option<Lease>, CommitError> {
+) -> Result<Option<Lease>, Error> {
     // A node takes such a statement only in the first 64 MiB of a transaction.
     let own = Write {
         statement: own,
@@ -89,7 +62,7 @@ pub async fn commit(
     };
     let committed = lease.repeat(run).await;
     roll_back(lease).await;
-    Ok(committed.map(|()| None)?)
+    committed.map(|()| None)
 }
 
 async fn in_one_request(
@@ -97,23 +70,18 @@ async fn in_one_request(
     commits: &Commits,
     statements: Vec<SqlStatement>,
     wants_next: bool,
-) -> Result<Option<Lease>, CommitError> {
+) -> Result<Option<Lease>, Error> {
     let group = &lease.group;
     let mut claim = wants_next.then(|| group.claims.begin());
-    let body = Commit {
-        body: SqlBody {
-            statements: Some(statements),
-            next: wants_next.then(|| NextMessages {
-                lease_seconds: Some(group.lease_seconds),
-                payload_format: Some(PayloadFormat::Json),
-                ..NextMessages::default()
-            }),
-            ..SqlBody::default()
-        },
-        claim_id: claim.as_ref().map(|claim| claim.id.clone()),
-        consumer_id: wants_next.then(|| WORKER_NAME.as_str()),
-        column_types: wants_next.then_some(true),
-    };
+    let mut body = SqlRequest::with_statements(statements);
+    if let Some(claim) = &claim {
+        let mut next = NextMessages::default();
+        next.lease_seconds = Some(group.lease_seconds);
+        next.payload_format = Some(PayloadFormat::Json);
+        (body.next, body.column_types) = (Some(next), Some(true));
+        body.claim_id = Some(claim.id.clone());
+        body.consumer_id = Some(WORKER_NAME.clone());
+    }
     let keyed = KeyedCommit::new(new_key(), &body)?;
     let committed = lease.repeat(|| commits.send::<Committed>(&keyed)).await;
     let next = committed.map(|answer| answer.body.next.and_then(|next| group.lease(next)));
@@ -121,10 +89,7 @@ async fn in_one_request(
         // The response to a repeated commit lacks the message that the first one has leased.
         claim.is_settled = matches!(next, Ok(Some(_))) || keyed.attempts() == 1;
     }
-    next.map_err(|error| CommitError {
-        error,
-        reason: keyed.reason(),
-    })
+    next
 }
 
 /// Sends the requests in a new open transaction, and commits it. `client` must not repeat a
@@ -176,10 +141,7 @@ async fn send(client: &Client, request: &Request, options: &RequestOptions) -> R
             let timeout = client.inner.request_timeout() + UPLOAD_STEP_TIME * steps;
             let timeout = timeout.min(Duration::from_millis(DEADLINE_MAX_MS));
             let options = &options.clone().timeout(timeout);
-            let request = SqlRequest {
-                params: statement.params.clone(),
-                ..SqlRequest::new(&statement.sql)
-            };
+            let request = SqlRequest::from(statement.clone());
             client.send_form(&request, files, options).await.map(drop)
         }
     }

@@ -3,30 +3,26 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use api::sql::{DataType, SchemaField};
-use api::topics::Op;
-use api::workers::{DeadLetter, SqlStatement};
-use api::{ResultSet, SqlRequest};
+use api::ResultSet;
+use api::results::{DataType, SchemaField};
+use api::sql::SqlStatement;
+use api::topics::{DeadLetter, Op, Payload};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::time::Instant;
 
 use super::children::{Child, Parent};
 use super::failure::Failure;
-use super::lease::{Lease, Writes, may_pass};
+use super::lease::{Lease, Writes};
 use super::steps::{
     RESULT_MAX_BYTES, RaceMember, RaceWinner, Signal, StepWrites, Steps, WaitError,
 };
 use super::tokens::{Streams, TokenWriter};
-use super::write::{JobWrite, Write, Writer, qualified, statement};
+use super::write::{JobWrite, Write, Writer, statement};
 use crate::files::FileInMemory;
 use crate::lock::lock;
 use crate::options::named;
 use crate::{Error, FileReference};
-
-/// For this long, a worker does not notice a new BIGINT column.
-const COLUMNS_KEPT: Duration = Duration::from_secs(10);
 
 /// A message that a handler is working on.
 #[derive(Debug)]
@@ -59,24 +55,24 @@ pub struct Job {
 }
 
 impl Job {
-    pub(super) async fn decode(
+    pub(super) fn decode(
         lease: Arc<Lease>,
         streams: Arc<Streams>,
         steps: Arc<Steps>,
     ) -> Result<Job, Failure> {
         let message = &lease.message;
-        let mut row: Value = serde_json::from_str(message.payload.get())
-            .map_err(|error| format!("the payload of the message cannot be read: {error}"))?;
+        let mut row = match &message.payload {
+            Payload::Text(text) => Value::from(text.as_str()),
+            Payload::Json(json) => serde_json::from_str(json.get())
+                .map_err(|error| format!("the payload of the message cannot be read: {error}"))?,
+        };
         let table = row["_table"].as_str().map(str::to_owned);
         // The payload of a child is no row, whatever fields it has.
         let table = table.filter(|_| message.parent.is_none());
-        if let (Some(table), Some(cells)) = (&table, row.as_object_mut()) {
+        if let (Some(_), Some(cells)) = (&table, row.as_object_mut()) {
             cells.remove("_table");
             let is_diff = cells.remove("_deleted").is_none() && cells.contains_key("after");
-            let columns = match &message.columns {
-                Some(columns) => integers(columns),
-                None => integer_columns(&lease, table).await?,
-            };
+            let columns = integers(&lease.columns);
             match is_diff {
                 true => cells.values_mut().for_each(|side| parse(side, &columns)),
                 false => parse(&mut row, &columns),
@@ -89,10 +85,10 @@ impl Job {
             writer: message.writer.clone(),
             op: message.op,
             key: message.key.clone(),
-            attempt: message.deliveries,
+            attempt: lease.attempt(),
             dead_letter: message.dead_letter.clone(),
             traceparent: message.traceparent.clone(),
-            parent: message.parent.clone(),
+            parent: message.parent.clone().map(Parent::from),
             lease,
             streams,
             steps,
@@ -196,11 +192,7 @@ impl Job {
     }
 
     async fn read(&self, query: SqlStatement) -> Result<ResultSet, Error> {
-        let request = SqlRequest {
-            params: query.params,
-            ..SqlRequest::new(query.sql)
-        };
-        let mut response = self.lease.read(&request).await?;
+        let mut response = self.lease.read(&query.into()).await?;
         Ok(response.results.pop().unwrap_or_default())
     }
 
@@ -429,26 +421,4 @@ fn parse(row: &mut Value, columns: &[String]) {
 fn integers(columns: &[SchemaField]) -> Vec<String> {
     let integers = columns.iter().filter(|it| it.data_type == DataType::BigInt);
     integers.map(|column| column.name.clone()).collect()
-}
-
-/// Returns the names of the BIGINT columns that a table has now, for a message that came without
-/// its types. Returns none if the worker cannot see the table.
-async fn integer_columns(lease: &Lease, table: &str) -> Result<Vec<String>, Error> {
-    let known = &lease.group.integer_columns;
-    if let Some((until, columns)) = lock(known).get(table)
-        && Instant::now() < *until
-    {
-        return Ok(columns.clone());
-    }
-    let request = SqlRequest::new(format!("SELECT * FROM {} LIMIT 0", qualified(table)));
-    let results = match lease.read(&request).await {
-        Ok(response) => response.results,
-        Err(error) if may_pass(&error) => return Err(error),
-        Err(_) => return Ok(Vec::new()),
-    };
-    let schema = results.into_iter().flat_map(|result| result.schema);
-    let columns = integers(&schema.collect::<Vec<_>>());
-    let entry = (Instant::now() + COLUMNS_KEPT, columns.clone());
-    lock(known).insert(table.to_owned(), entry);
-    Ok(columns)
 }

@@ -1,26 +1,24 @@
 //! The requests that lease a message, keep it, and return it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use std::{env, fs, process};
 
 use api::append::AppendFence;
-use api::sql::SchemaField;
-use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
-use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
-use api::{SqlRequest, SqlResponse, paths};
-use released::ErrorCode;
-use released::limits::NACK_DELAY_MAX_MS;
+use api::results::SchemaField;
+use api::sql::SqlStatement;
+use api::topics::{ExtendRequest, Message, NackRequest, PayloadFormat, StartPosition};
+use api::{ConsumeRequest, ConsumeResponse, SqlRequest, SqlResponse, paths};
+use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use types::ErrorCode;
+use types::limits::NACK_DELAY_MAX_MS;
 
-use super::children::Parent;
 use super::failure::Failure;
 use super::write::{Write, literal, qualified, statement};
 use crate::claims::Claims;
@@ -45,9 +43,6 @@ const ERROR_MAX_CHARACTERS: usize = 4_096;
 /// Number of times that a request of a job can fail although the cluster works.
 const OWN_FAILURES_MAX: u32 = 5;
 
-/// The BIGINT columns of tables, and the time until which they are taken as current.
-type IntegerColumns = HashMap<String, (Instant, Vec<String>)>;
-
 /// A consumer group, as one worker uses it.
 #[derive(Debug)]
 pub struct Group {
@@ -55,49 +50,7 @@ pub struct Group {
     pub topic: String,
     pub name: String,
     pub lease_seconds: u64,
-    pub integer_columns: Mutex<IntegerColumns>,
     pub claims: Claims,
-}
-
-/// A message with its payload as JSON.
-#[derive(Debug, Deserialize)]
-pub struct Message {
-    pub partition_id: u32,
-    pub offset: u64,
-    pub timestamp_ms: i64,
-    /// Not yet parsed, so that a payload which a [`Value`] cannot hold fails only its own job.
-    pub payload: Box<RawValue>,
-    pub key: Option<String>,
-    pub user: Option<String>,
-    pub writer: Option<String>,
-    pub op: Op,
-    pub deliveries: u32,
-    pub dead_letter: Option<DeadLetter>,
-    pub traceparent: Option<String>,
-    pub parent: Option<Parent>,
-    /// False if it has no stored step or wait. Older nodes do not send this.
-    pub has_steps: Option<bool>,
-    /// The position of its columns in the `schemas` of the response.
-    schema: Option<usize>,
-    /// The columns that its row had when it was written. Older nodes do not send them.
-    #[serde(skip)]
-    pub columns: Option<Vec<SchemaField>>,
-}
-
-/// A poll, with the field that [`ConsumeBody`] lacks.
-#[derive(Serialize)]
-struct TypedConsume {
-    #[serde(flatten)]
-    body: ConsumeBody,
-    column_types: bool,
-}
-
-#[derive(Deserialize)]
-pub struct Delivery {
-    messages: Vec<Message>,
-    #[serde(default)]
-    schemas: Vec<Vec<SchemaField>>,
-    lease_id: Option<String>,
 }
 
 impl Group {
@@ -107,7 +60,6 @@ impl Group {
             topic: topic.to_owned(),
             name: name.to_owned(),
             lease_seconds,
-            integer_columns: Mutex::default(),
             claims: Claims::default(),
         }
     }
@@ -119,27 +71,17 @@ impl Group {
 
     /// Waits once for a message, for up to this number of seconds.
     pub async fn poll(self: &Arc<Group>, seconds: u64) -> Result<Option<Lease>, Error> {
-        let body = ConsumeBody {
-            request: ConsumeRequest {
-                topic_id: self.topic.clone(),
-                group_id: Some(self.name.clone()),
-                start: Some(StartPosition::Earliest),
-                limit: Some(1),
-                timeout_seconds: Some(seconds),
-                lease_seconds: Some(self.lease_seconds),
-                consumer_id: Some(WORKER_NAME.clone()),
-                ..ConsumeRequest::default()
-            },
-            payload_format: Some(PayloadFormat::Json),
-            ack: None,
-        };
-        let body = TypedConsume {
-            body,
-            column_types: true,
-        };
+        let mut request = ConsumeRequest::default();
+        (request.topic_id, request.group_id) = (self.topic.clone(), Some(self.name.clone()));
+        request.start = Some(StartPosition::Earliest);
+        request.limit = Some(1);
+        request.timeout_seconds = Some(seconds);
+        request.lease_seconds = Some(self.lease_seconds);
+        request.consumer_id = Some(WORKER_NAME.clone());
+        request.payload_format = Some(PayloadFormat::Json);
+        request.column_types = Some(true);
         let options = RequestOptions::read().timeout(Duration::from_secs(3));
-        let waits = Duration::from_secs(seconds);
-        let polled = self.claims.poll(&self.client, &body, &options, waits);
+        let polled = self.claims.poll(&self.client, &request, &options);
         Ok(self.lease(polled.await?.body))
     }
 
@@ -153,14 +95,15 @@ impl Group {
         Ok(())
     }
 
-    pub fn lease(self: &Arc<Group>, mut delivery: Delivery) -> Option<Lease> {
-        let mut message = delivery.messages.pop()?;
+    pub fn lease(self: &Arc<Group>, mut delivery: ConsumeResponse) -> Option<Lease> {
+        let message = delivery.messages.pop()?;
         let mut schemas = delivery.schemas.into_iter();
-        message.columns = message.schema.and_then(|position| schemas.nth(position));
+        let columns = message.schema.and_then(|position| schemas.nth(position));
         Some(Lease {
             group: Arc::clone(self),
             id: delivery.lease_id?,
             message,
+            columns: columns.unwrap_or_default(),
             received_at: Instant::now(),
             writes: Mutex::new(Writes::Open(Vec::new())),
             result: Mutex::default(),
@@ -206,6 +149,9 @@ pub struct Lease {
     pub group: Arc<Group>,
     pub id: String,
     pub message: Message,
+    /// The columns that its row had when it was written. Empty for a published message, and if the
+    /// worker may not read the table.
+    pub columns: Vec<SchemaField>,
     pub received_at: Instant,
     pub writes: Mutex<Writes>,
     /// The result of a child, as JSON text.
@@ -236,16 +182,17 @@ pub struct Lease {
 }
 
 impl Lease {
+    /// Returns the number of this attempt, from 1.
+    pub fn attempt(&self) -> u32 {
+        self.message.deliveries.unwrap_or(1)
+    }
+
     /// Extends the lease. Returns when the cluster refuses that, however long it is unreachable.
     pub async fn keep(&self) {
         let length = Duration::from_secs(self.group.lease_seconds);
-        let request = ExtendRequest {
-            topic_id: self.group.topic.clone(),
-            group_id: self.group.name.clone(),
-            partition_id: None,
-            lease_id: self.id.clone(),
-            lease_seconds: self.group.lease_seconds,
-        };
+        let mut request = ExtendRequest::default();
+        (request.topic_id, request.group_id) = (self.group.topic.clone(), self.group.name.clone());
+        (request.lease_id, request.lease_seconds) = (self.id.clone(), self.group.lease_seconds);
         let options = RequestOptions::read().timeout(self.short_timeout());
         let extend = async {
             let mut extended_at = Instant::now();
@@ -283,10 +230,7 @@ impl Lease {
     /// Commits a statement that may be repeated, if the lease still lasts.
     pub async fn write(&self, write: SqlStatement) -> Result<(), Error> {
         let options = RequestOptions::read().timeout(self.short_timeout());
-        let body = SqlBody {
-            statements: Some(vec![self.own("FENCE"), write]),
-            ..SqlBody::default()
-        };
+        let body = SqlRequest::with_statements(vec![self.own("FENCE"), write]);
         let written = self.post::<IgnoredAny>(paths::SQL, &body, &options);
         written
             .await
@@ -335,7 +279,7 @@ impl Lease {
         Span::of_job(
             (&group.topic, &group.name, WORKER_NAME.as_str()),
             (message.partition_id, message.offset),
-            message.deliveries,
+            self.attempt(),
             message.traceparent.as_deref(),
         )
     }
@@ -352,23 +296,22 @@ impl Lease {
 
     /// Returns the condition that the lease still lasts.
     pub fn fence(&self) -> AppendFence {
-        AppendFence::new(&self.group.topic, &self.group.name, &self.id)
+        let mut fence = AppendFence::default();
+        (fence.topic_id, fence.group_id) = (self.group.topic.clone(), self.group.name.clone());
+        fence.lease_id.clone_from(&self.id);
+        fence
     }
 
     /// Returns the message to its group.
     pub async fn release(&self, failure: Failure) -> Result<(), Error> {
-        let mut body = NackBody::default();
-        body.request = NackRequest {
-            topic_id: self.group.topic.clone(),
-            group_id: self.group.name.clone(),
-            lease_id: self.id.clone(),
-            ..body.request
-        };
+        let mut body = NackRequest::default();
+        (body.topic_id, body.group_id) = (self.group.topic.clone(), self.group.name.clone());
+        body.lease_id.clone_from(&self.id);
         let shortened = |text: String| Some(text.chars().take(ERROR_MAX_CHARACTERS).collect());
         match failure {
             Failure::RetryLater(delay) => {
                 let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-                body.request.delay_ms = Some(delay_ms.min(NACK_DELAY_MAX_MS));
+                body.delay_ms = Some(delay_ms.min(NACK_DELAY_MAX_MS));
                 body.count_attempt = Some(false);
             }
             Failure::Reject(text) => (body.error, body.reject) = (shortened(text), Some(true)),
@@ -376,7 +319,7 @@ impl Lease {
                 (body.error, body.reject) = (shortened(text), Some(true));
             }
             Failure::Error(text) => {
-                let seconds = 2_u64.saturating_pow(self.message.deliveries.saturating_sub(1));
+                let seconds = 2_u64.saturating_pow(self.attempt().saturating_sub(1));
                 let delay_ms = seconds.min(BACKOFF_MAX_SECONDS) * 1_000;
                 // If the options are unknown, a needless delay is better than a busy loop.
                 let options = self.group_options().await.unwrap_or_default();
@@ -386,7 +329,7 @@ impl Lease {
                 if gives_up && contains_any(&text, &self.incurable) {
                     body.reject = Some(true);
                 } else if !is_set("backoff_ms") && !is_set("max_deliveries") {
-                    body.request.delay_ms = Some(delay_ms);
+                    body.delay_ms = Some(delay_ms);
                 }
                 body.error = shortened(text);
             }
@@ -394,7 +337,7 @@ impl Lease {
         match self.nack(&body).await {
             Err(Error::Refused(error)) if matches!(error.status, 400 | 413) => {
                 tracing::warn!(lease = self.id, %error, "nack refused; sending a plain one");
-                body.request.delay_ms = None;
+                body.delay_ms = None;
                 body.error = body.error.map(|_| format!("the nack was refused: {error}"));
                 self.nack(&body).await
             }
@@ -402,7 +345,7 @@ impl Lease {
         }
     }
 
-    async fn nack(&self, body: &NackBody) -> Result<(), Error> {
+    async fn nack(&self, body: &NackRequest) -> Result<(), Error> {
         let options = once().timeout(self.short_timeout());
         let released = self.post::<IgnoredAny>(paths::TOPICS_NACK, body, &options);
         released.await.map(drop)

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use released::ErrorCode;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use types::ErrorCode;
 
 use super::cancels::Cancels;
 use super::commit::{commit, roll_back};
@@ -205,7 +205,7 @@ where
         let streams = Arc::new(Streams::new(self.sender.clone()));
         let steps = Arc::new(Steps::new(Arc::clone(lease), span.scope()));
         let (runs, _serves) = (steps.handler.subscribe(), steps.handler.subscribe());
-        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), Arc::clone(&steps)).await?;
+        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), Arc::clone(&steps))?;
         // A task turns a panic into an error, and cannot keep its place if it never ends.
         let (mut task, places, own_steps) = (JoinSet::new(), Arc::clone(self), Arc::clone(&steps));
         task.spawn(span.scope().run(async move {
@@ -268,7 +268,7 @@ where
                 tokio::select! {
                     committed = ack => match committed {
                         Ok(next) => return next,
-                        Err(failed) => failed.error.into(),
+                        Err(failed) => failed.into(),
                     },
                     () = too_late => self.interruption(lease),
                 }

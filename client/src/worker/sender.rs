@@ -80,7 +80,7 @@ async fn run(answers: Arc<Answers>, mut woken: mpsc::Receiver<()>) {
                     epochs.insert(response.epoch.clone());
                     settle(sent, response);
                 }
-                // An older node does not have the route.
+                // A proxy does not pass the route on.
                 Err(Error::Refused(error)) if matches!(error.status, 404 | 405) => {
                     for (answer, _) in sent {
                         answer.continue_with_sql();

@@ -18,11 +18,11 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use released::ErrorCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::watch;
+use types::ErrorCode;
 
 pub use self::calls::WaitError;
 use self::calls::{Calls, Handle, Kind, Reply, Stage, handler_ended};

@@ -1,9 +1,9 @@
 //! The writes of a job, and the requests into which they fit.
 
 use api::Param;
-use api::workers::SqlStatement;
-use released::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
+use api::sql::SqlStatement;
 use serde_json::Value;
+use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 
 use crate::files::{FileInMemory, Upload};
 
@@ -115,11 +115,10 @@ pub fn statement(user: Option<&str>, sql: &str, mut params: Vec<Value>) -> SqlSt
         let inner = sql.trim_end().trim_end_matches(';');
         sql = format!("EXECUTE AS USER {name} ({inner}\n)");
     }
-    SqlStatement {
-        sql,
-        params: Some(params.into_iter().map(Param::from).collect()),
-        param_types: Vec::new(),
-    }
+    let mut statement = SqlStatement::default();
+    statement.sql = sql;
+    statement.params = Some(params.into_iter().map(Param::from).collect());
+    statement
 }
 
 /// Returns `namespace.name` with both parts in quotes.

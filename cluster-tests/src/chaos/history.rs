@@ -222,12 +222,8 @@ mod tests {
             return_ns: 2,
             answer,
         };
-        let body = Answer {
-            body: (),
-            index: Some(7),
-            node: Some(3),
-            url: String::new(),
-        };
+        let mut body = Answer::new((), String::new());
+        (body.index, body.node) = (Some(7), Some(3));
         history.note("a-1", "append", "k", &answer(Ok(body)), Some(6));
         let refused = Error::Unreachable { tried: Vec::new() };
         history.note::<()>("a-1", "read", "k", &answer(Err(refused)), None);

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use api::sql::SqlRequest;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -17,7 +18,6 @@ use service::sql::{BoundStatement, Sql};
 use types::ids::LogIndex;
 use types::value::Value;
 use types::{Error, ErrorCode, Result, limits};
-use wire::sql::SqlRequest;
 
 use super::settings::PUBLIC;
 

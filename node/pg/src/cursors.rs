@@ -210,7 +210,7 @@ mod tests {
 
     fn rows() -> ResultRows {
         let json = r#"{"rows":[["a"],["b"],["c"]],"row_count":3}"#;
-        let result: wire::results::ResultSet = serde_json::from_str(json).expect("is a result");
+        let result: api::results::EncodedResult = serde_json::from_str(json).expect("is a result");
         result.try_into().unwrap()
     }
 

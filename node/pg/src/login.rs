@@ -175,7 +175,7 @@ impl Login {
     ) -> BoxFuture<'a, Result<(Caller, LogIndex)>> {
         Box::pin(async move {
             let (user, ip) = (user(client), client.socket_addr().ip());
-            let request = wire::auth::LoginRequest {
+            let request = api::auth::LoginRequest {
                 user: user.to_owned(),
                 password,
             };
@@ -186,7 +186,7 @@ impl Login {
             let deadline = call.deadline.at();
             let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
             let reply = edge.dispatcher.serve(call).await;
-            let response: wire::auth::LoginResponse = match answer(&reply) {
+            let response: api::auth::LoginResponse = match answer(&reply) {
                 Err(error) if error.code == ErrorCode::InvalidCredentials => {
                     return Err(wrong_password(user));
                 }

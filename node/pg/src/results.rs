@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use api::results::{Cells, EncodedResult, SchemaField};
 use bytes::BytesMut;
 use futures::stream;
 use pgwire::api::Type;
@@ -18,7 +19,6 @@ use types::cell::{JsonStyle, write_json};
 use types::interval::IntervalStyle;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
-use wire::results::{Cells, ResultSet, SchemaField};
 
 use super::errors::{self, Notice};
 use super::memory::{Held, Memory};
@@ -137,10 +137,10 @@ pub enum Outcome {
     Deallocated(Option<String>, Tag),
 }
 
-impl TryFrom<ResultSet> for ResultRows {
+impl TryFrom<EncodedResult> for ResultRows {
     type Error = Error;
 
-    fn try_from(result: ResultSet) -> Result<ResultRows> {
+    fn try_from(result: EncodedResult) -> Result<ResultRows> {
         let mut schema: Vec<_> = result
             .schema
             .into_iter()
@@ -484,7 +484,7 @@ mod tests {
     use super::*;
 
     fn result(json: &str) -> ResultRows {
-        let result: wire::results::ResultSet = serde_json::from_str(json).expect("is a result");
+        let result: api::results::EncodedResult = serde_json::from_str(json).expect("is a result");
         result.try_into().unwrap()
     }
 

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::sql::OpenedTransaction;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pgwire::api::results::Tag;
@@ -40,7 +41,6 @@ use types::ids::LogIndex;
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
-use wire::sql::OpenedTransaction;
 
 use super::calls::{Client, answer, call, sql_call};
 use super::cancel::Cancel;

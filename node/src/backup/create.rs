@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use api::backup::FinishedBackup;
 use client::Part;
-use client::api::backup::FinishedBackup;
 use futures::TryStreamExt;
 use indicatif::ProgressBar;
 use ulid::Ulid;
@@ -180,7 +180,7 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use client::api::backup::{BackupStart, PartContent};
+    use api::backup::{BackupStart, PartContent};
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use api::backup::{FinishedBackup, PartContent};
 use client::ErrorCode;
-use client::api::backup::{FinishedBackup, PartContent};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use client::api::backup::PartContent;
+use api::backup::PartContent;
 use futures::{Stream, StreamExt};
 use raft::restore::Restore;
 use service::files::{Chunk, chunks_of_tables};

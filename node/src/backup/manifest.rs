@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use client::api::backup::{BackupStart, PartContent};
+use api::backup::{BackupStart, PartContent};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;

@@ -1,7 +1,7 @@
 //! Stores and loads the parts of backups.
 
+use api::backup::PartContent;
 use client::Part;
-use client::api::backup::PartContent;
 use service::state::backup::part_id;
 use types::limits::BACKUP_PART_MAX_BYTES;
 
@@ -20,7 +20,7 @@ pub async fn store(
     known: &Known,
     part: Part,
 ) -> Result<(PartRecord, u64), BackupError> {
-    let Part { about, bytes } = part;
+    let Part { about, bytes, .. } = part;
     let mut chunks = None;
     if about.content == PartContent::File {
         let (id, is_outline) = identify(&bytes)?;

@@ -155,7 +155,7 @@ fn split(backups: Vec<Summary>, keep: usize, of: Option<&str>) -> (Vec<Summary>,
 
 #[cfg(test)]
 mod tests {
-    use client::api::backup::BackupStart;
+    use api::backup::BackupStart;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The cluster that is backed up: any cluster over HTTP, or that of the node in this process.
 
-use client::api::ReceivedError;
-use client::api::backup::FinishedBackup;
+use api::ReceivedError;
+use api::backup::FinishedBackup;
 use client::{BackupStream, Client, Error};
 use service::state::backup::{BackupRequest, BackupService};
 
@@ -64,19 +64,7 @@ impl Source {
         match self {
             Source::Remote(client, _) => client.record_backup(finished).await.map(drop),
             Source::Own(service, _) => {
-                let FinishedBackup {
-                    log_index,
-                    log,
-                    bytes,
-                    duration_ms,
-                } = *finished;
-                let finished = wire::backup::FinishedBackup {
-                    log_index,
-                    log,
-                    bytes,
-                    duration_ms,
-                };
-                let recorded = service.record_own(&finished).await;
+                let recorded = service.record_own(finished).await;
                 recorded.map_err(|error| received(&error))
             }
         }
@@ -86,7 +74,6 @@ impl Source {
 /// Returns an error of this process's node in the form in which a client would receive it.
 fn received(error: &types::Error) -> Error {
     let status = error.code.http_status();
-    let body = serde_json::json!(wire::error::topic_error(error)).to_string();
-    let error = ReceivedError::read(status, body.as_bytes());
+    let error = ReceivedError::of_topic(status, api::error::topic_error(error));
     Error::Refused(Box::new(error))
 }

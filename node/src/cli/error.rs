@@ -263,7 +263,7 @@ fn place(text: &str, line: u64, column: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use client::api::ReceivedError;
+    use api::ReceivedError;
 
     use super::*;
 

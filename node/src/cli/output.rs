@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use client::api::ResultSet;
-use client::api::sql::{DataType, SchemaField};
+use api::ResultSet;
+use api::results::{DataType, SchemaField};
 use serde_json::{Map, Value};
 use unicode_width::UnicodeWidthStr;
 
@@ -35,16 +35,16 @@ pub fn result(out: &mut dyn Write, result: &ResultSet, format: Format) -> io::Re
     match format {
         Format::Table => {
             let right: Vec<bool> = result
-                .schema
+                .columns()
                 .iter()
                 .map(|field| field.data_type.column_type().is_numeric())
                 .collect();
-            let names = result.schema.iter().zip(&right);
+            let names = result.columns().iter().zip(&right);
             let headers: Vec<Cell> = names
                 .map(|(field, right)| Cell::new(field.name.clone(), *right))
                 .collect();
             let lines = rows.iter().map(|row| {
-                let cells = result.schema.iter().zip(row).zip(&right);
+                let cells = result.columns().iter().zip(row).zip(&right);
                 cells
                     .map(|((field, value), right)| Cell::new(cell_text(field, value), *right))
                     .collect()
@@ -61,19 +61,19 @@ pub fn result(out: &mut dyn Write, result: &ResultSet, format: Format) -> io::Re
         Format::Json => {
             let objects: Vec<String> = rows
                 .iter()
-                .map(|row| json_object(&result.schema, row))
+                .map(|row| json_object(result.columns(), row))
                 .collect();
             writeln!(out, "[{}]", objects.join(","))
         }
         Format::Csv => {
             let names: Vec<String> = result
-                .schema
+                .columns()
                 .iter()
                 .map(|field| field.name.clone())
                 .collect();
             csv_line(out, names.iter().map(|name| Some(name.clone())))?;
             for row in rows {
-                let cells = result.schema.iter().zip(row);
+                let cells = result.columns().iter().zip(row);
                 csv_line(out, cells.map(|(field, value)| csv_text(field, value)))?;
             }
             Ok(())
@@ -83,11 +83,11 @@ pub fn result(out: &mut dyn Write, result: &ResultSet, format: Format) -> io::Re
 
 /// Prints each row as a block with one line per column.
 fn records(out: &mut dyn Write, result: &ResultSet, rows: &[Vec<Value>]) -> io::Result<()> {
-    let names: Vec<String> = result.schema.iter().map(|f| one_line(&f.name)).collect();
+    let names: Vec<String> = result.columns().iter().map(|f| one_line(&f.name)).collect();
     let widest = names.iter().map(|name| name.width()).max().unwrap_or(0);
     for (number, row) in rows.iter().enumerate() {
         writeln!(out, "-[ RECORD {} ]{}", number + 1, "-".repeat(widest))?;
-        for ((name, field), value) in names.iter().zip(&result.schema).zip(row) {
+        for ((name, field), value) in names.iter().zip(result.columns()).zip(row) {
             let space = " ".repeat(widest - name.width());
             let line = format!("{name}{space} | {}", one_line(&cell_text(field, value)));
             writeln!(out, "{}", line.trim_end())?;

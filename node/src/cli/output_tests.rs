@@ -1,4 +1,4 @@
-use client::api::sql::Receipt;
+use api::results::Receipt;
 use serde_json::json;
 
 use super::*;
@@ -11,16 +11,17 @@ fn field(index: u32, name: &str, data_type: DataType) -> SchemaField {
         flags: Vec::new(),
         pg_type: None,
         pg_modifier: None,
+        pg_fields: Vec::new(),
     }
 }
 
 fn messages() -> ResultSet {
     ResultSet {
-        schema: vec![
+        schema: Some(vec![
             field(0, "id", DataType::BigInt),
             field(1, "author", DataType::Text),
             field(2, "payload", DataType::Bytes),
-        ],
+        ]),
         rows: Some(vec![
             vec![json!("7"), json!("Jörg, \"J\""), json!([123, 125])],
             vec![json!("1234"), json!(null), json!([255, 0])],
@@ -55,7 +56,7 @@ fn a_table_is_aligned_and_has_no_control_characters() {
 #[test]
 fn arrays_of_numbers_are_not_bytes() {
     let set = ResultSet {
-        schema: vec![field(0, "numbers", DataType::Array)],
+        schema: Some(vec![field(0, "numbers", DataType::Array)]),
         rows: Some(vec![vec![json!([65, 66])]]),
         row_count: 1,
         ..ResultSet::default()

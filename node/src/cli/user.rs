@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
+use api::auth::NewKeyRequest;
 use clap::{Args, Subcommand};
-use client::api::auth::NewKeyRequest;
 
 use super::connection::ConnectionArgs;
 use super::error::CliError;

@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
+use api::backup::KnownParts;
+use api::headers;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
@@ -11,8 +13,6 @@ use futures::StreamExt;
 use service::state::backup::{BACKUP, BackupRequest, BackupStream};
 use tokio_stream::wrappers::ReceiverStream;
 use types::{Error, ErrorCode, Result};
-use wire::backup::KnownParts;
-use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use api::headers;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
@@ -20,7 +21,6 @@ use types::limits::{
 };
 use types::trace::TraceParent;
 use types::{Error, ErrorCode, Result};
-use wire::headers;
 
 use super::delivery::watch;
 use crate::limits;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
+use api::headers;
+use api::sql::RowFormat;
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -21,8 +23,6 @@ use service::sql::{Commits, Sql};
 use tokio::task::JoinSet;
 use types::Result;
 use types::trace::TraceParent;
-use wire::headers;
-use wire::sql::RowFormat;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};

@@ -66,8 +66,8 @@ impl Origins {
             // with cookies, so a page can send only tokens that it knows.
             .allow_headers(AllowHeaders::mirror_request())
             .expose_headers([
-                HeaderName::from_static(wire::headers::INDEX),
-                HeaderName::from_static(wire::headers::NODE),
+                HeaderName::from_static(api::headers::INDEX),
+                HeaderName::from_static(api::headers::NODE),
                 header::RETRY_AFTER,
                 header::CONTENT_RANGE,
                 header::ETAG,

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
+use api::headers;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{ConnectInfo, Path, State};
@@ -22,7 +23,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use types::file::hex;
 use types::limits::{FILE_CHUNK_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
-use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Edge, Front};

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use api::sql::SqlRequest;
 use axum::body::{Body, Bytes};
 use futures::stream::try_unfold;
 use futures::{Stream, StreamExt};
@@ -27,7 +28,6 @@ use types::limits::{
     BODY_MAX_BYTES, BODY_SMALL_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS, SQL_MAX_BYTES,
 };
 use types::{Error, ErrorCode, Result};
-use wire::sql::SqlRequest;
 
 use super::call::Incoming;
 use crate::limits::{self, LABEL_MAX_BYTES};

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::HeaderValue;
@@ -18,7 +19,6 @@ use service::requests::counters::Metrics;
 use service::requests::handler::Handler;
 use service::requests::operation::{ErrorShape, QueryBody};
 use types::{Error, ErrorCode, limits};
-use wire::headers::Consistency;
 
 use super::call::{Incoming, closing, discard, read_body, response};
 use super::cors::origin_of;
@@ -353,11 +353,11 @@ enum Admitted {
 mod tests {
     use std::net::SocketAddr;
 
+    use api::headers;
     use axum::http::{HeaderMap, HeaderValue};
     use http_body_util::BodyExt;
     use service::auth::Login;
     use service::requests::operation::Operation;
-    use wire::headers;
 
     use super::*;
 

@@ -3,6 +3,12 @@
 //! It is derived from the operations and from the types of their requests and responses. Routes
 //! that belong to no operation, such as `/health`, are described here.
 
+use api::backup::KnownParts;
+use api::cluster::{HealthResponse, ReadyResponse};
+use api::error::{AuthErrorBody, TopicErrorBody};
+use api::headers::{self, Consistency};
+use api::paths;
+use api::sql::{CommitsRequest, RowFormat, SqlResponse};
 use service::files::DOWNLOAD;
 use service::live::{FOLLOW_ROWS, FOLLOW_TABLES, TablesStreamRequest};
 use service::requests::handler::{Handler, OpensStream, Schemas, schemas};
@@ -20,12 +26,6 @@ use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, LicenseBuilder, ObjectBuilder, OpenApi,
     OpenApiBuilder, Paths, Ref, Required, ResponseBuilder, Type,
 };
-use wire::backup::KnownParts;
-use wire::cluster::{HealthResponse, ReadyResponse};
-use wire::error::{AuthErrorBody, TopicErrorBody};
-use wire::headers::{self, Consistency};
-use wire::paths;
-use wire::sql::{CommitsRequest, RowFormat, SqlResponse};
 
 /// Returns the document.
 pub fn document() -> OpenApi {

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use api::paths;
 use axum::Router;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{ConnectInfo, Path, Query, Request, State};
@@ -15,7 +16,6 @@ use service::requests::operation::{
 };
 use service::requests::operations;
 use types::{Error, ErrorCode};
-use wire::paths;
 
 use super::call::{Incoming, bearer};
 use super::cors::Origins;
@@ -201,7 +201,7 @@ pub(super) fn bad_url(rejection: &dyn std::fmt::Display) -> Error {
 }
 
 async fn health() -> Response {
-    let body = wire::cluster::HealthResponse {
+    let body = api::cluster::HealthResponse {
         status: "healthy".into(),
         version: env!("CARGO_PKG_VERSION").into(),
         api_version: "v1".into(),
@@ -216,7 +216,7 @@ async fn ready(State(front): State<Front>) -> Response {
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let body = wire::cluster::ReadyResponse {
+    let body = api::cluster::ReadyResponse {
         ready: reason.is_none(),
         reason,
     };

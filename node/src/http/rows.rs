@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use api::headers;
+use api::sql::RowFormat;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
@@ -19,8 +21,6 @@ use service::upkeep::logged::logged;
 use tokio::sync::{mpsc, oneshot};
 use types::limits::RESULT_STALL_MAX_MS;
 use types::{Error, ErrorCode};
-use wire::headers;
-use wire::sql::RowFormat;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};
@@ -231,7 +231,7 @@ mod tests {
         let failed = received(vec![rows(), ResultPart::Failed(error.clone())]).await;
         assert_eq!(failed.len(), 3);
         let line = failed[1].as_ref().expect("describes the error");
-        let line: wire::sql::SqlResponse = serde_json::from_slice(line).expect("is JSON");
+        let line: api::sql::EncodedResponse = serde_json::from_slice(line).expect("is JSON");
         assert_eq!(line.error.expect("an error").message, error.message);
         assert_eq!(failed[2], Err(error));
     }

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::headers;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::sse::{Event, KeepAlive};
@@ -15,7 +16,6 @@ use futures::Stream;
 use service::cluster::readiness::Readiness;
 use service::topics::{MessageStream, STREAM, stream_query};
 use types::{Error, ErrorCode};
-use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Edge, Front};
@@ -91,7 +91,7 @@ fn unfolded(
     })
 }
 
-fn message_event(id: String, message: &wire::topics::Delivery) -> Result<Event, Error> {
+fn message_event(id: String, message: &api::topics::Message) -> Result<Event, Error> {
     let data = serde_json::to_string(message).map_err(|e| {
         Error::new(
             ErrorCode::InternalError,
@@ -102,7 +102,7 @@ fn message_event(id: String, message: &wire::topics::Delivery) -> Result<Event, 
 }
 
 fn error_event(error: &Error) -> Event {
-    let body = wire::error::topic_error(error);
+    let body = api::error::topic_error(error);
     // Serialization cannot fail, because the type has only plain fields and string keys.
     let data = serde_json::to_string(&body).unwrap_or_default();
     Event::default().event("error").data(data)

@@ -64,7 +64,7 @@ fn row_data(row: &Row, columns: &[Column]) -> String {
 /// Returns the text of an event `error`.
 pub fn error_event(error: &Error, number: Option<usize>) -> Bytes {
     // Serialization cannot fail, because the type has only plain fields and string keys.
-    let data = serde_json::to_string(&wire::error::topic_error(error)).unwrap_or_default();
+    let data = serde_json::to_string(&api::error::topic_error(error)).unwrap_or_default();
     let mut text = "event: error\n".to_owned();
     push_data(&mut text, &data, false, number);
     text.into()

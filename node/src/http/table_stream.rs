@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::headers;
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, Query, State};
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
@@ -23,7 +24,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use types::ids::LogIndex;
 use types::limits::LIVE_STALL_MAX_MS;
 use types::{Error, ErrorCode, Result};
-use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};

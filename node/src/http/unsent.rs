@@ -39,10 +39,10 @@ fn has_only_read(reply: &Reply, incoming: &Incoming) -> bool {
     let call::Body::Results(response) = &reply.body else {
         return false;
     };
-    let is_query = |set: &wire::results::ResultSet| {
+    let is_query = |set: &api::results::EncodedResult| {
         set.receipt.is_none() && set.tag.as_deref() == Some("SELECT")
     };
-    !incoming.headers.contains_key(wire::headers::TRANSACTION)
+    !incoming.headers.contains_key(api::headers::TRANSACTION)
         && response.results.iter().all(is_query)
 }
 

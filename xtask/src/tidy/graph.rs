@@ -3,12 +3,11 @@
 use super::{File, Finding};
 
 /// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
-/// first. Other crates use `types/server` as `types`, and `types` as `released`.
+/// first.
 const LAYERS: &[(&str, &str)] = &[
     ("sql/features", ""),
     ("sql/heap", ""),
-    ("types/server", ""),
-    ("types", "types-server"),
+    ("types", ""),
     ("storage", "types"),
     ("topics", "types storage"),
     ("raft/apply", "types storage topics"),
@@ -27,19 +26,18 @@ const LAYERS: &[(&str, &str)] = &[
         "heap types storage sql-syntax sql-catalog sql-functions sql-query raft-apply",
     ),
     ("raft", "types storage topics raft-apply"),
-    ("api", "released"),
-    ("node/wire", "types api"),
-    ("client", "released api"),
+    ("api", "types"),
+    ("client", "types api"),
     ("sdk/rust", "client"),
-    ("node/service", "types storage topics sql raft wire"),
-    ("node/pg", "types sql wire service"),
+    ("node/service", "types storage topics sql raft api"),
+    ("node/pg", "types sql api service"),
     (
         "node",
-        "heap types storage topics sql raft wire client service node-pg",
+        "heap types storage topics sql raft api client service node-pg",
     ),
     ("cluster-tests", "api client"),
     ("xtask/bench", "api client"),
-    ("xtask/fuzz", "types storage topics sql raft wire"),
+    ("xtask/fuzz", "types storage topics sql raft api"),
     ("xtask", ""),
 ];
 
@@ -47,7 +45,6 @@ const LAYERS: &[(&str, &str)] = &[
 const NAMES: &[(&str, &str)] = &[
     ("sql/features", "features"),
     ("sql/heap", "heap"),
-    ("node/wire", "wire"),
     ("node/service", "service"),
     ("sdk/rust", "duetdb"),
     ("xtask/bench", "bench"),
@@ -75,7 +72,7 @@ const CONFINED: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that must be synchronous and deterministic.
-const PURE: &[&str] = &["types/server", "storage", "topics", "raft/apply"];
+const PURE: &[&str] = &["types", "storage", "topics", "raft/apply"];
 /// Libraries that these crates must not use.
 const IMPURE: &[&str] = &["tokio", "futures", "async-trait", "tonic", "hyper", "rand"];
 
@@ -86,7 +83,6 @@ pub fn check(files: &[File]) -> Vec<Finding> {
             manifest(file, &mut findings);
         } else if file.is_rust() {
             uses(file, &mut findings);
-            frozen_types(file, &mut findings);
         }
     }
     findings
@@ -103,7 +99,7 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
     };
     for (line, dependency) in dependencies(file) {
         let is_named = |(layer, _): &(&str, &str)| name_of(layer) == dependency;
-        let is_ours = dependency == "released" || LAYERS.iter().any(is_named);
+        let is_ours = LAYERS.iter().any(is_named);
         if is_ours && !allowed.split(' ').any(|used| used == dependency) {
             let message = format!("`{name}` must not depend on `{dependency}`");
             findings.push(file.finding(line, message));
@@ -196,29 +192,6 @@ fn uses(file: &File, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Finds the client's frozen types in the two crates of the server that could reach them. The CLI
-/// and the commands for backups are clients.
-fn frozen_types(file: &File, findings: &mut Vec<Finding>) {
-    let is_client = ["node/src/cli/", "node/src/backup/"]
-        .iter()
-        .any(|of| file.path.starts_with(of));
-    let library = match file.crate_directory() {
-        "node/wire" => "api",
-        "node" if !is_client => "client",
-        _ => return,
-    };
-    let end = file.test_start().unwrap_or(usize::MAX);
-    for (number, line) in file.lines().take_while(|(number, _)| *number < end) {
-        let code = line
-            .replace("rustls::client", "")
-            .replace("api::{headers, paths}", "");
-        if mentions_path(&code, library) {
-            let message = format!("the types of `{library}` are frozen; use those of `wire`");
-            findings.push(file.finding(number, message));
-        }
-    }
-}
-
 /// Returns true if the line contains `library::` and not just a longer name that ends with it.
 fn mentions_path(line: &str, library: &str) -> bool {
     let path = format!("{}::", library.replace('-', "_"));
@@ -262,27 +235,6 @@ mod tests {
         ] {
             assert_findings(&check_one(path, "use axum::Router;"), &["only `node`"]);
         }
-    }
-
-    #[test]
-    fn the_server_cannot_use_the_frozen_types() {
-        let text = "[dependencies]\napi.workspace = true\nreleased.workspace = true\n";
-        assert_findings(
-            &check_one("node/service/Cargo.toml", text),
-            &["on `api`", "on `released`"],
-        );
-        assert_findings(
-            &check_one("node/wire/src/sql.rs", "use api::Param;"),
-            &["frozen"],
-        );
-        assert_findings(
-            &check_one("node/src/http/form.rs", "use client::api::Param;"),
-            &["frozen"],
-        );
-        assert_findings(
-            &check_one("node/src/cli/mod.rs", "use client::api::Param;"),
-            &[],
-        );
     }
 
     #[test]

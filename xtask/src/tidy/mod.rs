@@ -6,7 +6,6 @@
 mod cycles;
 mod docs;
 mod graph;
-pub mod interface;
 mod links;
 mod planted;
 mod text;
@@ -120,7 +119,6 @@ pub fn run(root: &Path) -> Result<()> {
     findings.extend(graph::check(&files));
     findings.extend(cycles::check(&files));
     findings.extend(docs::check(&files));
-    findings.extend(interface::check(&files));
     findings.extend(links::check(&files, &cargo::source_files(root)?));
     findings.extend(planted::check(&files));
     for finding in &findings {

@@ -6,7 +6,7 @@ use super::{File, Finding};
 
 const FEATURE: &str = "planted";
 /// File with the check that rejects the feature.
-const SOURCE: &str = "types/server/src/planted.rs";
+const SOURCE: &str = "types/src/planted.rs";
 const REFUSAL: &str = "compile_error!";
 
 pub fn check(files: &[File]) -> Vec<Finding> {
@@ -54,7 +54,7 @@ mod tests {
             ("Cargo.toml", "[profile.release]\ndebug-assertions = true\n"),
             ("deploy/Dockerfile", "RUN cargo build --features planted\n"),
             ("deploy/Dockerfile", "RUN cargo build --all-features\n"),
-            ("types/server/src/planted.rs", "pub fn has() {}\n"),
+            ("types/src/planted.rs", "pub fn has() {}\n"),
         ];
         for (path, text) in cases {
             assert_eq!(check_one(path, text).len(), 1, "{path}: {text}");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use released::ErrorCode;
+use types::ErrorCode;
 
 use super::Steps;
 use crate::send::Commits;
@@ -35,12 +35,9 @@ impl Steps {
             );
             return Failure::RetryLater(DELAY_MIN);
         };
-        match failed.error.code() {
+        match failed.code() {
             Some(ErrorCode::ValueTooLarge) => Failure::Reject(text),
-            _ => Failure::Error(format!(
-                "{text}; `{MARKER}` was not stored: {}",
-                failed.error
-            )),
+            _ => Failure::Error(format!("{text}; `{MARKER}` was not stored: {}", failed)),
         }
     }
 

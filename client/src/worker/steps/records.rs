@@ -4,14 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use api::SqlRequest;
-use api::workers::SqlStatement;
-use released::ErrorCode;
+use api::sql::SqlStatement;
 use serde_json::Value;
+use types::ErrorCode;
 
 use crate::send::Commits;
 use crate::trace::Span;
 use crate::worker::children::Child;
-use crate::worker::commit::{CommitError, commit};
+use crate::worker::commit::commit;
 use crate::worker::failure::Failure;
 use crate::worker::lease::Lease;
 use crate::worker::results::rows;
@@ -120,8 +120,7 @@ pub async fn store(
             (lease.own_with("SPAWN", &rest, params), "null".to_owned())
         }
     };
-    let Err(CommitError { error, reason }) = commit(lease, commits, step, writes, false).await
-    else {
+    let Err(error) = commit(lease, commits, step, writes, false).await else {
         return Ok(Record {
             name,
             state: DONE.to_owned(),
@@ -139,7 +138,8 @@ pub async fn store(
     lease.fail_span(&span, &failure);
     // Writes can exceed a quota, which has the same code but can be cured.
     let exceeds_limit = error.code() == Some(ErrorCode::ValueTooLarge) && !has_writes;
-    if reason.as_deref() == Some(UNFINISHED_DESCENDANTS) {
+    let reason = error.received().and_then(|error| error.reason.as_deref());
+    if reason == Some(UNFINISHED_DESCENDANTS) {
         lease.note_full_family(text.clone());
     } else if is_too_large || exceeds_limit {
         match child {
@@ -237,10 +237,7 @@ async fn run(
     statement: SqlStatement,
     options: &RequestOptions,
 ) -> Result<Vec<Record>, Error> {
-    let request = SqlRequest {
-        params: statement.params,
-        ..SqlRequest::new(statement.sql)
-    };
+    let request = SqlRequest::from(statement);
     let client = &lease.group.client;
     let response = lease.repeat(|| client.execute(&request, options)).await;
     let response = response.inspect_err(|error| lease.note(error))?;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use released::ErrorCode;
 use tokio::time::timeout;
+use types::ErrorCode;
 
 use super::calls::{Call, Calls, Stage, State, WaitError, handler_ended};
 use super::leftovers;

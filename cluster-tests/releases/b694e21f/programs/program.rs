@@ -261,9 +261,8 @@ async fn cluster(db: &Client) -> Done {
         missing.err().and_then(|it| it.code()),
         Some(ErrorCode::TableNotFound)
     );
-    let report = db.cluster_report_as::<Value>().await?.body;
-    assert_eq!(report["members"].as_array().map(Vec::len), Some(1));
-    assert!(db.cluster_diagnosis_as::<Value>().await?.body.is_object());
+    assert_eq!(db.cluster_status().await?.members.len(), 1);
+    db.cluster_diagnosis().await?;
     let mut whole = db.backup_with(None, Some(0)).await?;
     while whole.next().await?.is_some() {}
     let mut changes = db.backup_changes(&[], Some(64)).await?;

@@ -129,7 +129,7 @@ async fn take(client: &Client, consumer: &str) -> Given {
     wait::until("the consumer receives a message", STEP_MAX, async || {
         let batch = client.consume(&request).await.ok()?;
         let message = batch.messages.first()?;
-        let payload = STANDARD.decode(&message.payload).ok()?;
+        let payload = STANDARD.decode(message.payload.as_str()).ok()?;
         let payload: Value = serde_json::from_slice(&payload).ok()?;
         Some(Given {
             lease: batch.lease_id.clone()?,
@@ -161,7 +161,7 @@ async fn use_expired_lease(client: &Client, lost: &Given) -> Vec<String> {
         partition_id,
         lease_id: lease_id.clone(),
         offsets: offsets.clone(),
-        delay_ms: None,
+        ..NackRequest::default()
     };
     let extend = ExtendRequest {
         topic_id: topic_id.clone(),

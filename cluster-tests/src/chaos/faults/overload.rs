@@ -211,7 +211,7 @@ async fn probe(client: Client, until: Instant, counts: Arc<Counts>) {
             };
             if unanswered {
                 let outcome = told.map_or_else(|error| error.to_string(), |_| String::new());
-                counts.violation(format!("overload: {}: {outcome}", request.sql));
+                counts.violation(format!("overload: {}: {outcome}", request.text()));
             }
         }
         // sleep: the interval determines the rate of small requests

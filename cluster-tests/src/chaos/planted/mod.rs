@@ -2,7 +2,7 @@
 //! scenario, and names the check that must fail. Without the bug, no check may fail in the same
 //! scenario. `docs/testing/chaos.md` explains the codes of faults (F1) and workloads (W1).
 //!
-//! The bugs are in `types/server/src/planted.rs`, and only in builds with the feature `planted`.
+//! The bugs are in `types/src/planted.rs`, and only in builds with the feature `planted`.
 //! The scenarios are in [`power`], [`crashes`], [`reads`], [`retries`], [`groups`], [`snapshots`],
 //! [`damaged_log`], [`votes`], [`backups`] and [`constraints`]. [`examine`] reads the data and runs
 //! the checks.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::api::sql::ResultSet;
+use client::api::ResultSet;
 use client::api::topics::{ConsumeRequest, Message, StartPosition};
 use client::{Client, RequestOptions};
 use tokio::sync::watch;

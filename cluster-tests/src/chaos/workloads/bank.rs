@@ -123,10 +123,8 @@ async fn count(
     sums: Notes<i64>,
     stopped: tokio::sync::watch::Receiver<bool>,
 ) {
-    let options = RequestOptions {
-        consistency: Some(consistency),
-        ..RequestOptions::read().timeout(REQUEST_MAX)
-    };
+    let mut options = RequestOptions::read().timeout(REQUEST_MAX);
+    options.consistency = Some(consistency);
     while !*stopped.borrow() {
         match cell(&anywhere(&client), SUM, &options).await {
             Some(sum) => sums.add(whole(&sum).unwrap_or(i64::MIN)),

@@ -215,7 +215,9 @@ impl Member {
                 && let Some(leased) = batch.body.messages.first()
                 && let Some(lease) = &batch.body.lease_id
             {
-                let payload = STANDARD.decode(&leased.payload).expect("it is base64");
+                let payload = STANDARD
+                    .decode(leased.payload.as_str())
+                    .expect("it is base64");
                 let job: i64 = serde_json::from_slice(&payload).expect("a payload is a number");
                 let message = format!("{topic} GROUP 'g' LEASE '{lease}'");
                 // After a failed request, the job has either ended or is delivered again.

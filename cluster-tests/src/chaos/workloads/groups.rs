@@ -288,7 +288,7 @@ fn commits(member: u32, batch: &ConsumeResponse) -> Option<Vec<(String, String)>
 }
 
 fn job_of(message: &Message) -> Option<String> {
-    let payload = STANDARD.decode(&message.payload).ok()?;
+    let payload = STANDARD.decode(message.payload.as_str()).ok()?;
     let payload: Value = serde_json::from_slice(&payload).ok()?;
     payload["id"].as_str().map(str::to_owned)
 }

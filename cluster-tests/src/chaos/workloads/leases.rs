@@ -334,6 +334,7 @@ async fn act(recorder: &RecordingClient, book: &Records, given: &Delivery, deed:
                 lease_id: lease.clone(),
                 offsets,
                 delay_ms: u64::try_from(delay.as_millis()).ok(),
+                ..NackRequest::default()
             };
             let told = recorder.tell("nack", &key, client.nack(&request)).await;
             (told.outcome(), told.invoke_ns)

@@ -279,13 +279,11 @@ fn take(step: &mut Step, result: Option<&ResultSet>) -> bool {
 /// Reads two lists in one query, linearizable or local.
 async fn read(recorder: &RecordingClient, generation: u64) -> Txn {
     let linearizable = rand::rng().random_bool(0.6);
-    let options = RequestOptions {
-        consistency: Some(match linearizable {
-            true => Consistency::Linearizable,
-            false => Consistency::Local,
-        }),
-        ..RequestOptions::read().timeout(REQUEST_MAX)
-    };
+    let mut options = RequestOptions::read().timeout(REQUEST_MAX);
+    options.consistency = Some(match linearizable {
+        true => Consistency::Linearizable,
+        false => Consistency::Local,
+    });
     let (one, other) = (key_of(generation), key_of(generation));
     if one == other {
         return run(recorder, vec![unread(one)], options, linearizable).await;

@@ -219,10 +219,8 @@ async fn talk(
         } else {
             let sql = format!("SELECT id FROM {MESSAGES} WHERE room = {room} ORDER BY id DESC");
             // An outdated state that has a message also has the removals before it.
-            let options = RequestOptions {
-                consistency: rand::rng().random_bool(0.5).then_some(Consistency::Local),
-                ..RequestOptions::read().timeout(REQUEST_MAX)
-            };
+            let mut options = RequestOptions::read().timeout(REQUEST_MAX);
+            options.consistency = rand::rng().random_bool(0.5).then_some(Consistency::Local);
             let (key, sql) = (room.to_string(), format!("{sql} LIMIT 3"));
             let told = recorder.sql("read", &key, sql, &options).await;
             let results = told.answer.iter().flat_map(|answer| &answer.results);

@@ -85,10 +85,8 @@ impl Project {
     /// Locks the gate, and returns the options of the transaction that holds it.
     async fn close_gate(&self) -> RequestOptions {
         let client = self.cluster.client();
-        let options = RequestOptions {
-            transaction: Some(client.begin().await.unwrap().body.transaction_id),
-            ..RequestOptions::default()
-        };
+        let mut options = RequestOptions::default();
+        options.transaction = Some(client.begin().await.unwrap().body.transaction_id);
         let lock = SqlRequest::new("SELECT id FROM public.gate FOR UPDATE");
         client.execute(&lock, &options).await.unwrap();
         options

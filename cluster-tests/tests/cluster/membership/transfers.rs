@@ -193,8 +193,8 @@ async fn the_leader_waits_while_a_node_checks_its_kept_files() {
     cluster.nodes_mut()[new].spawn(&[]);
     let client = cluster.client().pinned_to(0);
     wait::until("the node checks its files", STEP_MAX, async || {
-        let status: Value = client.cluster_report_as().await.unwrap().body;
-        status["members"][1].get("snapshot_transfer").map(drop)
+        let status = client.cluster_status().await.unwrap();
+        status.members.get(1)?.snapshot_transfer.map(drop)
     })
     .await;
     let failures = async || {

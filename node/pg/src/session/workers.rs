@@ -6,12 +6,12 @@
 //! transaction ends here, and another one begins with the next statement. That one sees the rows of
 //! the messages, and is not affected by a change of the leader in between.
 
+use api::sql::OpenedTransaction;
 use serde_json::json;
 use service::requests::handler::Handler;
 use service::sql::BeginTransaction;
 use types::Result;
 use types::limits::DEADLINE_DEFAULT_MS;
-use wire::sql::OpenedTransaction;
 
 use super::Session;
 use crate::calls::call;

@@ -1,6 +1,7 @@
 //! The operations that create, list and revoke API keys. A key is part of its user's record, so it
 //! ends with the user, and every request checks it in the state that it uses.
 
+use api::{auth as body, paths};
 use bytes::Bytes;
 use sql::Found;
 use types::api_key::ApiKey;
@@ -10,7 +11,6 @@ use types::ids::{LogIndex, Term};
 use types::outcome::Outcome;
 use types::schema::{AuditRecord, Role, User};
 use types::{Error, ErrorCode, Feature, Result};
-use wire::{auth as body, paths};
 
 use super::key_texts::KeyText;
 use super::{AuthService, change, write};

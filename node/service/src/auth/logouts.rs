@@ -1,12 +1,12 @@
 //! Serves a logout, which writes the records of [`super::ended_logins`].
 
+use api::auth::LogoutResponse;
 use bytes::Bytes;
 use raft::ProposeError;
 use types::command::{CommandKind, Envelope, RequireVersion};
 use types::ids::LogIndex;
 use types::outcome::Outcome;
 use types::{ErrorCode, Feature};
-use wire::auth::LogoutResponse;
 
 use super::AuthService;
 use super::ended_logins::plan;

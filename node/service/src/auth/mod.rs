@@ -20,6 +20,8 @@ pub mod tokens;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::auth as body;
+use api::headers::Consistency;
 use bytes::Bytes;
 use sql::{Catalog, Found};
 use storage::keys;
@@ -30,8 +32,6 @@ use types::limits::NAME_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
-use wire::auth as body;
-use wire::headers::Consistency;
 
 use self::access::Accounts;
 use self::founding::ROOT;

@@ -1,6 +1,6 @@
 //! The operations under `/v1/api/auth`.
 
-use wire::{auth as body, paths};
+use api::{auth as body, paths};
 
 use super::AuthService;
 use super::tokens::FileAddress;

@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
+use api::cluster::{ClusterStatus, Finding, Member, Quorum};
 use types::ids::NodeId;
 use types::units::in_units;
-use wire::cluster::{ClusterReport, Finding, Member, Quorum};
 
 use crate::cluster::quorum;
 
@@ -38,7 +38,7 @@ fn finding(what: impl Into<String>, todo: impl Into<String>) -> Finding {
 
 /// Returns all problems, the worst first. `running` are members that are known to run, although
 /// they may not respond to the node that was asked.
-pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
+pub fn findings(status: &ClusterStatus, running: &[NodeId]) -> Vec<Finding> {
     let quorum = quorum::of_report(status);
     let can_write = quorum.leader_id.is_some();
     let members = || status.members.iter();
@@ -137,7 +137,7 @@ fn disconnected(member: &Member) -> Finding {
 }
 
 /// Returns the finding for a member that does not respond and may have stopped.
-fn silent(status: &ClusterReport, member: &Member, can_write: bool) -> Finding {
+fn silent(status: &ClusterStatus, member: &Member, can_write: bool) -> Finding {
     let id = member.node_id;
     // Users other than administrators get no addresses.
     let mut others = status.members.iter().filter(|it| !it.rpc.is_empty());
@@ -180,7 +180,7 @@ fn after_colon(error: &Option<String>) -> String {
 
 /// Returns a finding if too few voters have free disk space, so that writes that need space are
 /// refused.
-fn growth(status: &ClusterReport, quorum: &Quorum) -> Option<Finding> {
+fn growth(status: &ClusterStatus, quorum: &Quorum) -> Option<Finding> {
     let voters = quorum.voters;
     let full = |member: &&Member| member.voter && member.disk_full == Some(true);
     let full = status.members.iter().filter(full).count();
@@ -264,7 +264,7 @@ fn without_background_work(member: &Member) -> Option<Finding> {
     })
 }
 
-fn silent_archiver(status: &ClusterReport) -> Option<Finding> {
+fn silent_archiver(status: &ClusterStatus) -> Option<Finding> {
     let seconds = status.archived_seconds_ago?;
     ARCHIVER_SILENT_S.contains(&seconds).then(|| {
         finding(
@@ -339,7 +339,7 @@ fn certificates(member: &Member) -> Vec<Finding> {
     found
 }
 
-fn versions(status: &ClusterReport) -> Option<Finding> {
+fn versions(status: &ClusterStatus) -> Option<Finding> {
     let mut versions: Vec<&str> = status
         .members
         .iter()
@@ -355,7 +355,7 @@ fn versions(status: &ClusterReport) -> Option<Finding> {
     })
 }
 
-fn clocks(status: &ClusterReport) -> Option<Finding> {
+fn clocks(status: &ClusterStatus) -> Option<Finding> {
     let clocks = status.members.iter();
     let clocks = clocks.filter_map(|member| Some((member.clock_ahead_ms?, member.node_id)));
     let (first, last) = (clocks.clone().min()?, clocks.max()?);

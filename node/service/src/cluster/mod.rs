@@ -10,15 +10,15 @@ mod report;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::cluster as body;
+use api::cluster::{ClusterStatus, Diagnosis};
+use api::paths;
 use raft::{MembershipError, Raft};
 use sql::{Catalog, Planner};
 use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
-use wire::cluster as body;
-use wire::cluster::{ClusterReport, Diagnosis};
-use wire::paths;
 
 use self::findings::findings;
 pub use self::progress::has_advanced;
@@ -41,9 +41,9 @@ pub struct ClusterService {
 }
 
 /// Returns the members, the leader and the term.
-pub struct ClusterStatus;
+pub struct ReportStatus;
 
-impl Handler for ClusterStatus {
+impl Handler for ReportStatus {
     const OPERATION: &'static Operation = &Operation {
         number: 15,
         name: "cluster_status",
@@ -55,13 +55,13 @@ impl Handler for ClusterStatus {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         Ok(service.status(context.account()?.role).await?)
     }
 }
@@ -190,13 +190,13 @@ impl Handler for AddMember {
     };
     type Service = ClusterService;
     type Request = Json<body::AddMemberRequest>;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<body::AddMemberRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         if request.node_id == Some(0) {
             return Err(input("node_id must be 1 or higher").into());
         }
@@ -227,13 +227,13 @@ impl Handler for Promote {
     };
     type Service = ClusterService;
     type Request = MemberInPath;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         MemberInPath(node_id): MemberInPath,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         let raft = service.raft().clone();
         let step = async move { raft.promote(node_id).await };
         service.step(context.call, step).await
@@ -255,13 +255,13 @@ impl Handler for RemoveMember {
     };
     type Service = ClusterService;
     type Request = MemberInPath;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         MemberInPath(node_id): MemberInPath,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         service.remove(context.call, node_id).await
     }
 }
@@ -281,13 +281,13 @@ impl Handler for TransferLeader {
     };
     type Service = ClusterService;
     type Request = Json<body::TransferLeaderRequest>;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<body::TransferLeaderRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         let raft = service.raft().clone();
         let step = async move { raft.transfer_leader(request.node_id).await };
         service.step(context.call, step).await
@@ -309,13 +309,13 @@ impl Handler for Drain {
     };
     type Service = ClusterService;
     type Request = Json<body::DrainRequest>;
-    type Reply = ClusterReport;
+    type Reply = ClusterStatus;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<body::DrainRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         let raft = service.raft().clone();
         match request.node_id.filter(|id| *id != raft.node_id()) {
             // Only a node itself can drain it, so forward the call to that node.
@@ -407,12 +407,12 @@ impl ClusterService {
         self.consensus.raft()
     }
 
-    async fn status(&self, role: Role) -> Result<Reply<ClusterReport>> {
+    async fn status(&self, role: Role) -> Result<Reply<ClusterStatus>> {
         Reply::json(&self.report(role).await?, self.raft().applied())
     }
 
     /// Returns the cluster's status as far as a user with this role may see it.
-    async fn report(&self, role: Role) -> Result<ClusterReport> {
+    async fn report(&self, role: Role) -> Result<ClusterStatus> {
         let status = self.raft().status().await;
         let archive = crate::state::backup::archive(&*self.consensus.local_view().state);
         let archive = self
@@ -430,14 +430,14 @@ impl ClusterService {
         &self,
         call: &Call,
         step: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
-    ) -> HandlerResult<ClusterReport> {
+    ) -> HandlerResult<ClusterStatus> {
         attempt(call, step).await?.map_err(refusal)?;
         Ok(self.status(Role::Dba).await?)
     }
 
     /// Removes a member when the other voters have its files. Their copying counts as progress.
     /// Nothing is removed if the caller leaves meanwhile.
-    async fn remove(&self, call: &Call, node_id: NodeId) -> HandlerResult<ClusterReport> {
+    async fn remove(&self, call: &Call, node_id: NodeId) -> HandlerResult<ClusterStatus> {
         let (mut needed, mut before) = (None, Vec::<body::Member>::new());
         loop {
             let (raft, began) = (self.raft().clone(), Instant::now());

@@ -1,6 +1,6 @@
 //! Tells whether a member that lacks entries or files is catching up.
 
-use wire::cluster::Member;
+use api::cluster::Member;
 
 /// Returns true if a member has made progress between two reports.
 pub fn has_advanced(before: &Member, now: &Member) -> bool {

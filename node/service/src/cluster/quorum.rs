@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use api::cluster::{ClusterStatus, Quorum};
 use raft::{LeaderClaim, Role};
 use types::ids::NodeId;
-use wire::cluster::{ClusterReport, Quorum};
 
 /// Returns the quorum in the status that this node has collected.
 pub fn of_node(status: &raft::Status) -> Quorum {
@@ -42,7 +42,7 @@ fn without_snapshots(
 
 /// Returns the quorum in a response. For a server of an earlier release, which does not send it,
 /// it is judged from the members.
-pub fn of_report(report: &ClusterReport) -> Quorum {
+pub fn of_report(report: &ClusterStatus) -> Quorum {
     report.quorum.unwrap_or_else(|| {
         let members = || report.members.iter();
         let voters = members().filter(|it| it.voter).map(|it| it.node_id);

@@ -1,10 +1,10 @@
 //! Finds the SHARED tables that every user can read.
 
+use api::cluster::ReadableTable;
 use sql::{Catalog, Permissions, quote_ident};
 use storage::Read;
 use types::grant::{GrantObject, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Role, Table};
-use wire::cluster::ReadableTable;
 
 /// Returns the SHARED tables that the role `user` can read without a grant by name, in order.
 /// Views are left out, because they show nothing that their tables do not.

@@ -1,18 +1,18 @@
 //! Converts the status that a node has collected into the response for a user.
 
+use api::cluster::{ClusterStatus, Member, MemberRole, NameList, SnapshotTransfer};
 use raft::MemberStatus;
 use types::schema::Role;
-use wire::cluster::{ClusterReport, Member, MemberRole, NameList, SnapshotTransfer};
 
 use crate::cluster::quorum;
 
 /// Returns the cluster's status as far as a user with this role may see it.
-pub fn of(status: &raft::Status, role: Role, archived_seconds_ago: Option<u64>) -> ClusterReport {
+pub fn of(status: &raft::Status, role: Role, archived_seconds_ago: Option<u64>) -> ClusterStatus {
     let member = match role {
         Role::User | Role::Service => client_member,
         Role::Dba | Role::System => member,
     };
-    ClusterReport {
+    ClusterStatus {
         cluster_id: status.cluster_id.clone(),
         leader_id: status.leader,
         term: status.term,

@@ -25,7 +25,7 @@ pub const DOWNLOAD: &Operation = &Operation {
     number: 41,
     name: "download",
     summary: "Download a file of a row",
-    routes: &[Route::get(wire::paths::FILE)
+    routes: &[Route::get(api::paths::FILE)
         .reads()
         .query::<DownloadQuery>()],
     access: Access::AnyUser,

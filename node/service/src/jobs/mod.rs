@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::results::EncodedResult;
 use parking_lot::Mutex;
 use sql::{Catalog, Found, JobPlan, Planner, ReadAhead, StepInput};
 use tokio::sync::Notify;
@@ -33,7 +34,6 @@ use types::limits::RESULT_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
-use wire::results::ResultSet;
 
 use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
 use crate::requests::deadline::Deadline;
@@ -376,7 +376,7 @@ impl JobService {
 }
 
 /// Returns the result of a write that a job has executed, see [`sql::job_answer`].
-pub(crate) fn result(job: &Job) -> Result<Option<ResultSet>> {
+pub(crate) fn result(job: &Job) -> Result<Option<EncodedResult>> {
     let Some((answer, tag)) = sql::job_answer(job) else {
         return Ok(None);
     };

@@ -24,7 +24,7 @@ pub const FOLLOW_TABLES: &Operation = &Operation {
     number: 61,
     name: "tables_stream",
     summary: "Stream several subscriptions to tables as server-sent events",
-    routes: &[Route::post(wire::paths::TABLES_STREAM).query::<TablesStreamQuery>()],
+    routes: &[Route::post(api::paths::TABLES_STREAM).query::<TablesStreamQuery>()],
     access: Access::AnyUser,
     served_by: ServedBy::ThisNode,
     retry: Retry::IfNotApplied,

@@ -34,7 +34,7 @@ pub const FOLLOW_ROWS: &Operation = &Operation {
     number: 46,
     name: "table_stream",
     summary: "Stream the rows of a table and their changes as server-sent events",
-    routes: &[Route::get(wire::paths::TABLE_STREAM).query::<FollowQuery>()],
+    routes: &[Route::get(api::paths::TABLE_STREAM).query::<FollowQuery>()],
     access: Access::AnyUser,
     served_by: ServedBy::ThisNode,
     retry: Retry::IfNotApplied,

@@ -15,7 +15,7 @@ use crate::auth::tokens::{FileAddress, TokenType};
 use crate::capacity::reserve::{self, Roles};
 use crate::capacity::slots::{Slot, Slots};
 use crate::cluster::readiness::Readiness;
-use crate::cluster::{ClusterHealth, ClusterStatus, Doctor};
+use crate::cluster::{ClusterHealth, Doctor, ReportStatus};
 use crate::requests::call::Caller;
 use crate::requests::dispatch::Dispatcher;
 use crate::requests::handler::Handler;
@@ -162,12 +162,8 @@ impl Admission {
         let node = self.opened(deadline).await?;
         // Health checks must not wait. Recovery needs a leader, and operators need the status most
         // when there is none.
-        let is_for_status = [
-            Login::OPERATION,
-            ClusterStatus::OPERATION,
-            Doctor::OPERATION,
-        ]
-        .contains(&operation);
+        let is_for_status =
+            [Login::OPERATION, ReportStatus::OPERATION, Doctor::OPERATION].contains(&operation);
         if operation != ClusterHealth::OPERATION && !(is_for_status && arrival.is_local) {
             node.readiness.recovered(deadline).await?;
         }

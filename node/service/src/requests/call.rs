@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
+use api::sql::{EncodedResponse, Status};
 use bytes::Bytes;
 use raft::RequestId;
 use types::ids::{LogIndex, Term};
@@ -14,8 +16,6 @@ use types::limits::DEADLINE_DEFAULT_MS;
 use types::sequence::TakenNumber;
 use types::trace::TraceParent;
 use types::{Error, ErrorCode};
-use wire::headers::Consistency;
-use wire::sql::{SqlResponse, Status};
 
 use crate::requests::deadline::Deadline;
 use crate::requests::delivery::OnUndelivered;
@@ -249,7 +249,7 @@ pub enum Body {
     /// JSON.
     Json(Bytes),
     /// The results of statements that this node has run.
-    Results(Box<SqlResponse>),
+    Results(Box<EncodedResponse>),
 }
 
 impl Body {
@@ -360,22 +360,22 @@ impl Reply {
         if self.status == 200 {
             return Ok(());
         }
-        Err(wire::error::read(&self.body.json()))
+        Err(api::ReceivedError::read(self.status, &self.body.json()).into_error())
     }
 
     /// Returns the reply for an error, with the error's status and the operation's form of error
     /// bodies.
     pub fn error(error: &Error, shape: ErrorShape, took_ms: f64) -> Reply {
         let body = match shape {
-            ErrorShape::Sql => serde_json::to_vec(&SqlResponse {
+            ErrorShape::Sql => serde_json::to_vec(&EncodedResponse {
                 status: Status::Error,
                 results: Vec::new(),
                 took: took_ms,
-                error: Some(wire::error::sql_error(error)),
+                error: Some(api::error::sql_error(error)),
                 next: None,
             }),
-            ErrorShape::Plain => serde_json::to_vec(&wire::error::topic_error(error)),
-            ErrorShape::Auth => serde_json::to_vec(&wire::error::auth_error(error)),
+            ErrorShape::Plain => serde_json::to_vec(&api::error::topic_error(error)),
+            ErrorShape::Auth => serde_json::to_vec(&api::error::auth_error(error)),
         };
         let retry = matches!(
             error.code,
@@ -486,13 +486,13 @@ mod tests {
     #[test]
     fn a_list_is_refused_as_a_request_body() {
         let list = Call::new(Sql::OPERATION, Bytes::from_static(b" [\"DROP TABLE t\"]"));
-        let error = list.json::<wire::sql::SqlRequest>().expect_err("refused");
+        let error = list.json::<api::sql::SqlRequest>().expect_err("refused");
         assert_eq!(error.code, ErrorCode::InvalidInput);
         let object = Call::new(
             Sql::OPERATION,
             Bytes::from_static(b"\n{\"sql\":\"SELECT 1\"}"),
         );
-        let request = object.json::<wire::sql::SqlRequest>().expect("reads");
+        let request = object.json::<api::sql::SqlRequest>().expect("reads");
         assert_eq!(request.sql.unwrap(), "SELECT 1");
     }
 }

@@ -95,7 +95,7 @@ pub enum Retry {
 pub struct Route {
     /// HTTP method.
     pub method: Method,
-    /// Path, from [`wire::paths`].
+    /// Path, from [`api::paths`].
     pub path: &'static str,
     /// Source of the call's body.
     pub body: BodyFrom,
@@ -209,7 +209,7 @@ impl ErrorShape {
             path.strip_prefix(base)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        if below(wire::paths::SQL) || path == wire::paths::TABLE_APPEND {
+        if below(api::paths::SQL) || path == api::paths::TABLE_APPEND {
             ErrorShape::Sql
         } else if below("/v1/api/auth") {
             ErrorShape::Auth

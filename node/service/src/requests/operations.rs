@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use crate::auth::api_keys::{CreateKey, ListKeys, RevokeKey};
 use crate::auth::{AuthStatus, FileTicket, Login, Logout, Me, Refresh, Setup, Ticket};
 use crate::cluster::{
-    AddMember, ClusterHealth, ClusterStatus, Doctor, Drain, Promote, RemoveMember, Snapshot,
+    AddMember, ClusterHealth, Doctor, Drain, Promote, RemoveMember, ReportStatus, Snapshot,
     TransferLeader,
 };
 use crate::jobs::cancels::CancelJob;
@@ -55,7 +55,7 @@ pub static ALL: &[Entry] = &[
     entry::<Me>(),
     entry::<AuthStatus>(),
     entry::<Setup>(),
-    entry::<ClusterStatus>(),
+    entry::<ReportStatus>(),
     entry::<ClusterHealth>(),
     entry::<AddMember>(),
     entry::<Promote>(),

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, FailedWrite};
 use parking_lot::Mutex;
 use sql::{Param, Parsed, Plan};
 use storage::keys::Kind;
@@ -17,7 +18,6 @@ use types::limits::{
 use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
-use wire::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, FailedWrite};
 
 use super::allow_list::{Applicant, Names, Stage, check_limit};
 use super::evaluate::Evaluation;
@@ -46,7 +46,7 @@ impl Handler for Append {
         number: 71,
         name: "append",
         summary: "Add rows to tables in memory",
-        routes: &[Route::post(wire::paths::TABLE_APPEND).reads()],
+        routes: &[Route::post(api::paths::TABLE_APPEND).reads()],
         access: Access::AnyUser,
         served_by: ServedBy::ThisNode,
         retry: Retry::Always,
@@ -75,9 +75,7 @@ impl Handler for Append {
             .sum();
         let bytes = values * size_of::<Param>();
         let memory = RequestMemory::new(&service.results, &call.caller()?.user, bytes)?;
-        let shown = Arc::new(BoundStatement::of_text(
-            wire::paths::TABLE_APPEND.to_owned(),
-        ));
+        let shown = Arc::new(BoundStatement::of_text(api::paths::TABLE_APPEND.to_owned()));
         let now = service.consensus.raft().now().wall_time;
         let running = (service.activity).begin(call, &shown, &Trees::default(), now)?;
         // `Duet-Consistency: local` must not let a write pass with outdated rights.
@@ -152,7 +150,7 @@ impl<'a> Appending<'a> {
                     response.failed.push(FailedWrite {
                         write: at,
                         status: error.code.http_status(),
-                        error: wire::error::sql_error(&error),
+                        error: api::error::sql_error(&error),
                     });
                 }
             }
@@ -234,7 +232,7 @@ impl<'a> Appending<'a> {
     async fn insert(
         &mut self,
         write: &'a AppendWrite,
-        rows: &[Vec<wire::sql::Param>],
+        rows: &[Vec<api::sql::Param>],
     ) -> Result<Plan> {
         let (table, columns) = (write.table.as_str(), write.columns.as_slice());
         let shape = (table, columns, rows.len(), write.user.is_some());

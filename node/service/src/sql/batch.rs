@@ -3,12 +3,12 @@
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use api::sql::{EncodedResponse, Status};
 use sql::Statement;
 use sql::statement::{Class, Control};
 use types::copies::{cover_until, remember};
 use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
-use wire::sql::{SqlResponse, Status};
 
 use super::context::{RequestContext, StatementResult};
 use super::locks::sessions::session_ended_by_dba;
@@ -32,7 +32,7 @@ struct StatementBatch<'a> {
 }
 
 /// Runs all statements of a request. The first error ends it.
-pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<SqlResponse> {
+pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<EncodedResponse> {
     let (began, session, request) = (Instant::now(), &cx.call.session, cx.request);
     let next = next_claim(&cx)?;
     if let Some(next) = &next {
@@ -174,7 +174,7 @@ impl<'a> StatementBatch<'a> {
     }
 
     /// Returns the response, with the messages for `next`.
-    async fn reply(&mut self, began: Instant) -> Reply<SqlResponse> {
+    async fn reply(&mut self, began: Instant) -> Reply<EncodedResponse> {
         let cx = &self.cx;
         let (next, of_next) = match self.claimed.take().zip(cx.request.next) {
             Some((claimed, next)) => {
@@ -197,7 +197,7 @@ impl<'a> StatementBatch<'a> {
             .chain(of_next)
             .map(|held| (held.lease, held.undelivered))
             .unzip();
-        let response = SqlResponse {
+        let response = EncodedResponse {
             status: Status::Success,
             results: self.results.drain(..).map(|result| result.set).collect(),
             took: began.elapsed().as_micros() as f64 / 1_000.0,

@@ -1,8 +1,8 @@
 //! Accepts the commits that a worker sends together (docs/adr/0085).
 
+use api::sql::{Commit, CommitsRequest};
 use types::limits::IDEMPOTENCY_KEY_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
-use wire::sql::{Commit, CommitsRequest};
 
 use super::SqlService;
 use crate::limits::COMMITS_MAX;
@@ -17,7 +17,7 @@ impl OpensStream for Commits {
         number: 72,
         name: "commits",
         summary: "Run the commits of several jobs, each on its own",
-        routes: &[Route::post(wire::paths::SQL_COMMITS)],
+        routes: &[Route::post(api::paths::SQL_COMMITS)],
         access: Access::Consumer,
         served_by: ServedBy::ThisNode,
         retry: Retry::Always,

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
+use api::topics::Payload;
 use sql::permissions::NO_GROUPS;
 use sql::query::params;
 use sql::statement::{Consume, Given};
@@ -14,8 +16,6 @@ use types::limits::{CONSUME_LIMIT_MAX, RESULT_MAX_BYTES};
 use types::schema::{Role, Topic, User};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
-use wire::headers::Consistency;
-use wire::topics::Payload;
 
 use super::context::{RequestContext, StatementResult};
 use super::invalid;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::results::EncodedResult;
 use bytes::Bytes;
 use sql::{Answer, Param, Parsed};
 use storage::Snapshot;
@@ -10,7 +11,6 @@ use types::command::{Command, Envelope, Expectation};
 use types::ids::{LogIndex, Term};
 use types::outcome::{Outcome, Rejection};
 use types::schema::Role;
-use wire::results::ResultSet;
 
 use super::activity::Running;
 use super::evaluate::Evaluation;
@@ -26,7 +26,7 @@ use crate::topics::Held;
 /// The outcome of a statement that has succeeded.
 pub(super) struct StatementResult {
     /// The part for the client. It has a receipt if the statement has committed something.
-    pub set: ResultSet,
+    pub set: EncodedResult,
     /// Log index that the result reflects.
     pub index: LogIndex,
     /// The lease of a CONSUME. It is released unless the response is sent.
@@ -34,7 +34,7 @@ pub(super) struct StatementResult {
 }
 
 impl StatementResult {
-    pub fn new(set: ResultSet, index: LogIndex) -> StatementResult {
+    pub fn new(set: EncodedResult, index: LogIndex) -> StatementResult {
         StatementResult {
             set,
             index,
@@ -87,8 +87,8 @@ impl<'a> RequestContext<'a> {
     pub async fn view(&mut self) -> Result<View> {
         let consensus = &self.service.consensus;
         let wanted = match self.call.consistency {
-            wire::headers::Consistency::Local => 0,
-            wire::headers::Consistency::Linearizable => self.fresh_from().await?,
+            api::headers::Consistency::Local => 0,
+            api::headers::Consistency::Linearizable => self.fresh_from().await?,
         };
         let wanted = wanted.max(self.call.min_index).max(self.index);
         consensus.view_at(wanted, self.call.deadline.at()).await

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::results::{Cells, EncodedResult};
 use futures::FutureExt;
 use prost::Message;
 use sql::{Answer, CheckedReferences, DeferredReference, Param, Parsed, Plan, Rows, Statement};
@@ -12,7 +13,6 @@ use types::limits::{RESULT_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode, ErrorReason, Feature, Result};
-use wire::results::{Cells, ResultSet};
 
 use super::parser::Texts;
 use super::planning::StatementSession;
@@ -45,7 +45,7 @@ pub(super) struct Evaluation<'a> {
 pub(super) struct Evaluated {
     /// The plan. Its answer is empty, except for a query for advisory locks.
     pub plan: Plan,
-    pub result: ResultSet,
+    pub result: EncodedResult,
 }
 
 impl SqlService {

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 
+use api::sql::{EncodedResponse, SqlRequest};
 use serde::Deserialize;
 use sql::allow_list::not_listed;
 use sql::names::QualifiedName;
 use sql::{Statement, Uploads};
 use types::limits::{NAME_MAX_BYTES, RESULT_MAX_BYTES};
 use types::{ErrorCode, Result, SqlState};
-use wire::sql::{SqlRequest, SqlResponse};
 
 use super::allow_list::Stage;
 use super::context::RequestContext;
@@ -35,20 +35,20 @@ impl Handler for Sql {
         number: 1,
         name: "sql",
         summary: "Run SQL statements",
-        routes: &[Route::post(wire::paths::SQL).reads()],
+        routes: &[Route::post(api::paths::SQL).reads()],
         access: Access::AnyUser,
         served_by: ServedBy::Any,
         retry: Retry::WithKey,
     };
     type Service = SqlService;
     type Request = Statements;
-    type Reply = SqlResponse;
+    type Reply = EncodedResponse;
 
     async fn run(
         service: &SqlService,
         _: Statements,
         context: CallContext<'_>,
-    ) -> HandlerResult<SqlResponse> {
+    ) -> HandlerResult<EncodedResponse> {
         let stage = match context.call.session.transaction {
             Some(_) => Stage::InTransaction,
             None => Stage::Bound,
@@ -218,7 +218,7 @@ impl SqlService {
         mut state: RequestState,
         request: &Arc<BoundStatement>,
         call: &Call,
-    ) -> HandlerResult<SqlResponse> {
+    ) -> HandlerResult<EncodedResponse> {
         let memory =
             RequestMemory::new(&self.results, &call.caller()?.user, request.params_bytes())?;
         let statements = self.statements_of(request, call).await?;

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::sql::SqlRequest;
 use sql::statement::UserStatements;
 use sql::{Uploads, work};
 use types::limits::{SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::{Error, ErrorCode, Result};
-use wire::sql::SqlRequest;
 
 use super::allow_list::{Stage, check_params_size};
 use super::values::params;

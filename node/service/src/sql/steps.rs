@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 
+use api::results::EncodedResult;
 use raft::ProposeError;
 use sql::query::params;
 use sql::statement::ShowCancelled;
@@ -14,7 +15,6 @@ use types::limits::RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::value::Value;
 use types::{Feature, Result};
-use wire::results::ResultSet;
 
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
@@ -137,7 +137,7 @@ pub(super) fn fill_in(
     cx: &RequestContext<'_>,
     first: usize,
     applied: &[CommandResult],
-    results: &mut [ResultSet],
+    results: &mut [EncodedResult],
 ) -> Result<()> {
     let rows = applied.iter().filter_map(|result| match result {
         CommandResult::Step(step) => Some(step_rows::of_step(step.clone())),
@@ -160,7 +160,7 @@ fn rendered(
     at: usize,
     rows: Vec<Vec<Value>>,
     room: usize,
-) -> Result<ResultSet> {
+) -> Result<EncodedResult> {
     let statement = &cx.statements[at];
     let user = match statement {
         Statement::ExecuteAs(execute) => execute.user(cx.params(at))?,

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::sql::RowFormat;
 use futures::future::BoxFuture;
 use sql::statement::UserStatements;
 use sql::{ArrowWriter, Param, Portion, ResultColumn, RowStream, Statement};
@@ -16,7 +17,6 @@ use types::cell::{JsonStyle, push_json_string, write_json};
 use types::ids::LogIndex;
 use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
-use wire::sql::RowFormat;
 
 use super::allow_list::Stage;
 use super::execute::Sql;

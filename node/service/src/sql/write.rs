@@ -18,6 +18,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::results::{EncodedResult, MessageRange, Receipt};
 use bytes::Bytes;
 use sql::statement::Isolation;
 use sql::{Rounds, RowLock, Spill, Statement};
@@ -27,7 +28,6 @@ use types::copies::{Copied, remember};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, CommandResult};
 use types::{Error, ErrorCode, Feature, Result};
-use wire::results::{MessageRange, Receipt, ResultSet};
 
 use self::cancel_parts::Cancelled;
 use self::changes::UnitChanges;
@@ -108,7 +108,7 @@ pub(super) struct Planned {
     /// For each statement, the number of commands up to and including its own.
     commands_upto: Vec<usize>,
     /// The results, without the receipt.
-    results: Vec<ResultSet>,
+    results: Vec<EncodedResult>,
     /// Commands that write EXECUTE AS USER to the audit log. They are kept even if the unit is
     /// rolled back.
     audits: Vec<Command>,
@@ -341,13 +341,13 @@ impl<'c, 'a> Committer<'c, 'a> {
             .commit_alone(expectations, numbers, term)
             .await
             .map_err(at_first)?;
-        let result = |set: ResultSet| {
+        let result = |set: EncodedResult| {
             let copied = set
                 .copied
                 .into_iter()
                 .filter_map(Copied::uncommitted)
                 .collect();
-            StatementResult::new(ResultSet { copied, ..set }, view.index)
+            StatementResult::new(EncodedResult { copied, ..set }, view.index)
         };
         Ok(planned.results.into_iter().map(result).collect())
     }
@@ -584,7 +584,7 @@ impl<'c, 'a> Committer<'c, 'a> {
     /// Returns the results of a committed unit. The last one has the receipt.
     fn with_receipt(
         &self,
-        results: Vec<ResultSet>,
+        results: Vec<EncodedResult>,
         index: LogIndex,
         messages: &[AppendedRange],
     ) -> Result<Vec<StatementResult>> {

@@ -151,7 +151,7 @@ impl RecentClaims {
 }
 
 /// Returns INVALID_INPUT if an id is empty or too long, or if there are too many.
-pub fn check_ids(ids: &wire::topics::ConsumeRequest) -> Result<()> {
+pub fn check_ids(ids: &api::topics::ConsumeRequest) -> Result<()> {
     if ids.abandoned_claims.len() > ABANDONED_CLAIMS_MAX {
         return Err(bad_input(format!(
             "abandoned_claims can have at most {ABANDONED_CLAIMS_MAX} ids"

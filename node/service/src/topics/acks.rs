@@ -1,5 +1,9 @@
 //! Acks, nacks and lease extensions. Each is one command, proposed at the leader.
 
+use api::paths;
+use api::topics::{
+    AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackRequest, NackResponse,
+};
 use bytes::Bytes;
 use raft::apply::{all_hold, idempotency};
 use serde::Serialize;
@@ -10,10 +14,6 @@ use types::command::{self, Command, CommandKind, Envelope, Expectation, Idempote
 use types::limits::{ACK_OFFSETS_MAX, NACK_DELAY_MAX_MS};
 use types::outcome::{Outcome, Rejection};
 use types::schema::Topic;
-use wire::paths;
-use wire::topics::{
-    AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackRequest, NackResponse,
-};
 
 use super::consume::{lease_ms, unix_ms};
 use super::grants::Claimed;

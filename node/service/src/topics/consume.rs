@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
+use api::paths;
+use api::topics::{
+    AckRequest, ConsumeRequest, ConsumeResponse, EarlierAck, LatestOffsetsRequest,
+    LatestOffsetsResponse, PartitionEnd, StartPosition,
+};
 use raft::Raft;
 use topics::fetch;
 use types::limits::{CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Feature, Result};
-use wire::headers::Consistency;
-use wire::paths;
-use wire::topics::{
-    AckRequest, ConsumeRequest, Deliveries, EarlierAck, LatestOffsetsRequest,
-    LatestOffsetsResponse, PartitionEnd, StartPosition,
-};
 
 use super::abandoned::check_ids;
 use super::acks::{Ack, AckAndClaim};
@@ -57,7 +57,7 @@ impl Handler for Consume {
     };
     type Service = TopicService;
     type Request = Json<ConsumeRequest>;
-    type Reply = Deliveries;
+    type Reply = ConsumeResponse;
 
     fn topics(Json(body): &Json<ConsumeRequest>) -> Result<Vec<&str>> {
         Ok(vec![body.topic_id.as_str()])
@@ -67,7 +67,7 @@ impl Handler for Consume {
         topics: &TopicService,
         Json(mut request): Json<ConsumeRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<Deliveries> {
+    ) -> HandlerResult<ConsumeResponse> {
         let format = Format {
             payload: request.payload_format.unwrap_or_default(),
             types_for: (request.column_types == Some(true)).then_some(&context.call.caller()?.user),
@@ -215,7 +215,7 @@ impl TopicService {
         call: &Call,
         request: ConsumeRequest,
         format: Format<'_>,
-    ) -> Result<Reply<Deliveries>> {
+    ) -> Result<Reply<ConsumeResponse>> {
         if call.min_index > 0 {
             self.consensus
                 .view_at(call.min_index, call.deadline.at())
@@ -244,13 +244,13 @@ impl TopicService {
         (request, format): (&ConsumeRequest, Format<'_>),
         granted: Reply,
         lease_return: LeaseReturn,
-    ) -> Result<Reply<Deliveries>> {
+    ) -> Result<Reply<ConsumeResponse>> {
         let reply: ClaimReply =
             serde_json::from_slice(&granted.body.json()).map_err(|e| odd(&e))?;
         let Some(grant) = reply.grant else {
-            let body = Deliveries {
+            let body = ConsumeResponse {
                 next_offset: reply.next_offset,
-                ..Deliveries::default()
+                ..ConsumeResponse::default()
             };
             return Reply::json(&body, reply.index);
         };
@@ -280,7 +280,7 @@ impl TopicService {
         (grant, lease): (GrantWire, &ReleaseRequest),
         (format, max_bytes): (Format<'_>, usize),
         give_back: impl FnOnce(ReleaseRequest) -> F,
-    ) -> Result<Deliveries> {
+    ) -> Result<ConsumeResponse> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
             &*view.state,
             (topic.id, &lease.group),
@@ -310,7 +310,7 @@ impl TopicService {
         };
         let rendered = self.render(&reading, format)?;
         self.metrics.delivered(rendered.messages.len());
-        Ok(Deliveries {
+        Ok(ConsumeResponse {
             lease_id: Some(grant.lease_id),
             lease_expires_ms: Some(unix_ms(self.consensus.raft()) + grant.remaining_ms),
             ..rendered

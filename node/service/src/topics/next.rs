@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use api::sql::NextMessages;
+use api::topics::ConsumeResponse;
 use prost::Message;
 use sql::Spill;
 use types::Result;
@@ -12,8 +14,6 @@ use types::command::{Claim, CommandKind, Envelope};
 use types::ids::LogIndex;
 use types::outcome::Outcome;
 use types::schema::Topic;
-use wire::sql::NextMessages;
-use wire::topics::Deliveries;
 
 use super::claim::Outlook;
 use super::consume::{lease_ms, limit};
@@ -134,7 +134,7 @@ impl TopicService {
         Claimed { reply, held }: Claimed,
         (next, types_for): (&NextMessages, Option<&str>),
         room: usize,
-    ) -> Option<(Deliveries, Held)> {
+    ) -> Option<(ConsumeResponse, Held)> {
         let (view, held) = (self.consensus.local_view(), held?);
         let topic = self.topic_by_id(&view, held.lease.topic_id, "").ok()?;
         let format = Format {

@@ -1,8 +1,8 @@
 //! Queries of `GET /v1/api/topics/{topic}/messages` and `…/stream`.
 
+use api::topics::{ConsumeRequest, PayloadFormat, StartPosition};
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
-use wire::topics::{ConsumeRequest, PayloadFormat, StartPosition};
 
 use super::bad_input;
 use super::event_id::EventId;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api::results::SchemaField;
+use api::topics::{ConsumeResponse, DeadLetter, Op, Parent, Payload, PayloadFormat};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sql::values::wire_types;
@@ -14,8 +16,6 @@ use types::grant::Privilege;
 use types::ids::TableId;
 use types::schema::{Column, PayloadMode, RowOp};
 use types::{Feature, Result};
-use wire::results::SchemaField;
-use wire::topics::{DeadLetter, Deliveries, Delivery, Op, Parent, Payload, PayloadFormat};
 
 use super::TopicService;
 use super::read::Reading;
@@ -31,7 +31,7 @@ pub(super) struct Format<'a> {
 
 impl TopicService {
     /// Returns the response for the messages, without a lease.
-    pub(super) fn render(&self, reading: &Reading, format: Format<'_>) -> Result<Deliveries> {
+    pub(super) fn render(&self, reading: &Reading, format: Format<'_>) -> Result<ConsumeResponse> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
         let place = (
@@ -42,7 +42,7 @@ impl TopicService {
         let (mut schemas, mut shown) = (Schemas::default(), BTreeMap::new());
         let has_notes =
             self.consensus.raft().common_apply_version() >= Some(Feature::StepNotes.version());
-        let render = |fetched: &Fetched| -> storage::Result<Delivery> {
+        let render = |fetched: &Fetched| -> storage::Result<api::topics::Message> {
             let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
             if let Some(user) = format.types_for
                 && self.shows_types(reading, user, fetched.message()?.table_id, &mut shown)?
@@ -57,7 +57,7 @@ impl TopicService {
             Ok(delivery)
         };
         let messages: storage::Result<Vec<_>> = reading.messages.iter().map(render).collect();
-        Ok(Deliveries {
+        Ok(ConsumeResponse {
             messages: self.consensus.stored(messages)?,
             schemas: schemas.all,
             next_offset: reading.next_offset,
@@ -140,12 +140,12 @@ fn rendered(
     (topic_id, group, partition_id): (&str, Option<&str>, u32),
     fetched: &Fetched,
     format: PayloadFormat,
-) -> storage::Result<Delivery> {
+) -> storage::Result<api::topics::Message> {
     let message = fetched.message()?;
     let payload = renderer.payload(&message)?;
     let notes = message.notes()?;
     let lineage = group.and_then(|group| notes.lineage_in(group)).cloned();
-    Ok(Delivery {
+    Ok(api::topics::Message {
         topic_id: topic_id.to_owned(),
         partition_id,
         offset: fetched.offset,

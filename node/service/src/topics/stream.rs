@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use api::topics::Message;
 use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
@@ -11,7 +12,6 @@ use types::ids::{LogIndex, Offset, PartitionId, TopicId};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
-use wire::topics::Delivery;
 
 use super::TopicService;
 use super::event_id::{EventId, Resumption};
@@ -30,7 +30,7 @@ pub const STREAM: &Operation = &Operation {
     number: 30,
     name: "stream",
     summary: "Stream messages as server-sent events",
-    routes: &[Route::get(wire::paths::TOPIC_STREAM)
+    routes: &[Route::get(api::paths::TOPIC_STREAM)
         .reads()
         .query::<StreamQuery>()],
     access: Access::Consumer,
@@ -93,7 +93,7 @@ pub struct MessageStream {
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
-    ready: VecDeque<Delivery>,
+    ready: VecDeque<Message>,
     /// Changes of the topic.
     changes: watch::Receiver<LogIndex>,
     _place: Share<String>,
@@ -114,7 +114,7 @@ impl TopicService {
             limit: STREAM_READ_MAX,
             max_bytes: STREAM_READ_MAX_BYTES,
             wait_until: Instant::now(),
-            local: call.consistency == wire::headers::Consistency::Local,
+            local: call.consistency == api::headers::Consistency::Local,
         };
         let foundings = foundings(&*self.consensus.local_view().state);
         let foundings = self.consensus.stored(foundings)?;
@@ -191,7 +191,7 @@ impl TopicService {
 
 impl MessageStream {
     /// Returns the id of a message's event. A client can resume the stream with it.
-    pub fn event_id(&self, message: &Delivery) -> String {
+    pub fn event_id(&self, message: &Message) -> String {
         let id = EventId {
             partition: message.partition_id,
             offset: message.offset,
@@ -209,7 +209,7 @@ impl MessageStream {
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
     /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
     /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
-    pub async fn next(&mut self) -> Result<Delivery> {
+    pub async fn next(&mut self) -> Result<Message> {
         loop {
             if let Some(message) = self.ready.pop_front() {
                 self.service.metrics.delivered(1);

@@ -1,9 +1,9 @@
 //! Messages about claims between the node that the consumer is connected to and the leader.
 
+use api::topics::AckRequest;
 use serde::{Deserialize, Serialize};
 use types::ids::TopicId;
 use types::outcome::{Grant, GrantedRange};
-use wire::topics::AckRequest;
 
 /// A validated claim, with all defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

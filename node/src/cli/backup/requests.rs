@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api::{ReceivedError, SqlRequest};
 use client::ErrorCode;
-use client::api::{ReceivedError, SqlRequest};
 use client::{Client, RequestOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;

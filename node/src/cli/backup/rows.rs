@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::api::{Param, SqlRequest, SqlResponse};
+use api::{Param, SqlRequest, SqlResponse};
 use client::{Body, Client, FileReference, RequestOptions, Upload};
 use futures::StreamExt;
 use indicatif::ProgressBar;
@@ -336,12 +336,12 @@ impl<'a> Writer<'a> {
         let mut inserted = 0;
         for part in parts {
             let request = SqlRequest {
-                sql: statement(part),
+                sql: Some(statement(part)),
                 params: Some(part.params.clone()),
                 ..SqlRequest::default()
             };
             let sent = self.send(transaction, &request, &part.files).await;
-            let response = sent.map_err(|error| CliError::statement(error, &request.sql))?;
+            let response = sent.map_err(|error| CliError::statement(error, request.text()))?;
             inserted += response.results.first().map_or(0, |set| set.row_count) as usize;
         }
         check().await?;
@@ -360,7 +360,7 @@ impl<'a> Writer<'a> {
         let send = async || self.client.execute(request, &options).await;
         let sent = persist(send).await;
         sent.map(|answer| answer.body)
-            .map_err(|error| CliError::statement(error, &request.sql))
+            .map_err(|error| CliError::statement(error, request.text()))
     }
 
     /// Runs a statement that the restore does not depend on. Returns the reason if the cluster

@@ -7,7 +7,7 @@
 
 use std::io::{self, Write};
 
-use client::api::SqlRequest;
+use api::SqlRequest;
 use client::{Client, RequestOptions};
 use serde_json::Value;
 use sql::recreate::{NewForeignKey, NewPolicy, Recreation, Selection, identifier};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api::SqlRequest;
 use client::ErrorCode;
-use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 
 use super::requests::Attempts;
@@ -26,13 +26,12 @@ impl<'a> Transaction<'a> {
     pub async fn begin(cluster: &'a Client) -> Result<Transaction<'a>, client::Error> {
         let begun = cluster.begin().await?;
         let node = cluster.urls().iter().position(|url| *url == begun.url);
+        let mut options = RequestOptions::default();
+        options.transaction = Some(begun.body.transaction_id);
         Ok(Transaction {
             cluster,
             client: cluster.pinned_to(node.unwrap_or_default()),
-            options: RequestOptions {
-                transaction: Some(begun.body.transaction_id),
-                ..RequestOptions::default()
-            },
+            options,
         })
     }
 

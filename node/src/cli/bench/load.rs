@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use client::api::{SqlRequest, StartPosition};
+use api::SqlRequest;
 use client::{Client, Consumer, ConsumerOptions, Error, RequestOptions};
 use rand::RngExt;
 use rand::distr::{Alphanumeric, SampleString};
@@ -160,12 +160,9 @@ impl Load {
     /// Consumes and acknowledges one message. Returns false if there was none.
     async fn consume(&self, node: &Client) -> Result<bool, Error> {
         let group = self.group.load(Ordering::Relaxed);
-        let options = ConsumerOptions {
-            start: StartPosition::Earliest,
-            limit: Some(1),
-            timeout_seconds: 0,
-            ..ConsumerOptions::default()
-        };
+        let mut options = ConsumerOptions::default();
+        options.limit = Some(1);
+        options.timeout_seconds = 0;
         let topic = format!("{}.events", self.namespace);
         let consumer = Consumer::new(node.clone(), topic, format!("group-{group}"), options);
         let Some(batch) = consumer.next_batch().await? else {

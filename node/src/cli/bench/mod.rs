@@ -10,9 +10,9 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::cluster::{Member, MemberRole};
 use clap::Args;
 use client::Client;
-use client::api::cluster::{Member, MemberRole};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
+use api::cluster::{ClusterStatus, Finding, Member, ReadableTable};
 use client::{Client, Error};
 use service::cluster::findings::findings;
-use wire::cluster::{ClusterReport, Diagnosis, Finding, Member, ReadableTable};
 
 use super::screen;
 use crate::cli::error::CliError;
@@ -17,7 +17,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Runs all checks. Returns an error if there is a problem. `authorities` are the trusted
 /// certificates for nodes with TLS.
 pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), CliError> {
-    let status = super::report::ask(client).await?;
+    let status = client.cluster_status().await?.body;
     let ((not_ready, mut notes), running, diagnosed) = tokio::join!(
         readiness(&status, authorities.as_ref()),
         running(&status, authorities.as_ref()),
@@ -79,12 +79,12 @@ fn unknown_objects(member: &Member) -> Option<String> {
 }
 
 /// Returns true if the status has the fields that only administrators get.
-fn is_complete(status: &ClusterReport) -> bool {
+fn is_complete(status: &ClusterStatus) -> bool {
     status.members.iter().all(|member| !member.rpc.is_empty())
 }
 
 /// Lists the subjects about which the status says enough for a check.
-fn checked(status: &ClusterReport) -> String {
+fn checked(status: &ClusterStatus) -> String {
     let known = |has: fn(&Member) -> bool| status.members.iter().all(has);
     let has_certificates = known(|it| it.certificate_expires_in_seconds.is_some());
     let subjects = [
@@ -105,13 +105,13 @@ fn checked(status: &ClusterReport) -> String {
 /// Returns notes about the last backup, readable tables and unfilled indexes. Only the operator
 /// knows how old a backup may be, which tables are meant to be public, and which indexes are worth
 /// their space.
-async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
+async fn diagnosis(client: &Client, status: &ClusterStatus) -> Vec<String> {
     if !is_complete(status) {
         let note = "only the role dba can check disks, files, backups, certificates, versions and \
                     clocks";
         return vec![note.to_owned()];
     }
-    let report = match client.cluster_diagnosis_as::<Diagnosis>().await {
+    let report = match client.cluster_diagnosis().await {
         Ok(answer) => answer.body,
         Err(error) => return vec![format!("cannot tell whether there is a backup: {error}")],
     };
@@ -155,7 +155,7 @@ fn readable(tables: &[ReadableTable]) -> Vec<String> {
 /// Asks each running node whether it is ready, over HTTP like a client. If this machine cannot
 /// reach a node, that is only a note, because clients may run on machines that can.
 async fn readiness(
-    status: &ClusterReport,
+    status: &ClusterStatus,
     authorities: Option<&Vec<u8>>,
 ) -> (Vec<Finding>, Vec<String>) {
     let (mut found, mut notes) = (Vec::new(), Vec::new());
@@ -184,7 +184,7 @@ async fn ready(url: &str, authorities: Option<&Vec<u8>>) -> Result<(), Error> {
 }
 
 /// Returns the members that respond to this command, although not to the node that it has asked.
-async fn running(status: &ClusterReport, authorities: Option<&Vec<u8>>) -> Vec<u64> {
+async fn running(status: &ClusterStatus, authorities: Option<&Vec<u8>>) -> Vec<u64> {
     let silent = status.members.iter().filter(|member| !member.responds());
     let asked = silent.map(|member| async move {
         let node = client_of(&member.http, authorities).ok()?;
@@ -216,14 +216,14 @@ mod tests {
     use super::*;
     use crate::cli::cluster::fixture::{cluster, gone, learner, voter};
 
-    fn texts(status: &ClusterReport) -> Vec<String> {
+    fn texts(status: &ClusterStatus) -> Vec<String> {
         findings(status, &[])
             .into_iter()
             .map(|found| found.what)
             .collect()
     }
 
-    fn advice(status: &ClusterReport, running: &[u64]) -> String {
+    fn advice(status: &ClusterStatus, running: &[u64]) -> String {
         let found = findings(status, running).into_iter();
         found.map(|it| it.todo).collect::<Vec<_>>().join("\n")
     }

@@ -1,9 +1,9 @@
 //! Sample clusters for the tests of this module.
 
-use wire::cluster::{ClusterReport, Member, MemberRole};
+use api::cluster::{ClusterStatus, Member, MemberRole};
 
-pub fn cluster(members: Vec<Member>) -> ClusterReport {
-    ClusterReport {
+pub fn cluster(members: Vec<Member>) -> ClusterStatus {
+    ClusterStatus {
         cluster_id: "C".into(),
         leader_id: Some(1),
         term: 4,

@@ -6,16 +6,14 @@ mod fixture;
 mod promote;
 mod recover;
 mod replace;
-mod report;
 mod screen;
 
 use std::io::{self, Write};
 
+use api::cluster::{AddMemberRequest, ClusterStatus};
 use clap::{Args, Subcommand};
 use client::Client;
-use client::api::cluster::{AddMemberRequest, ClusterStatus};
 use serde::Serialize;
-use wire::cluster::ClusterReport;
 
 use self::recover::RecoverArgs;
 use self::replace::ReplaceArgs;
@@ -111,7 +109,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
         .without_quorum()
         .build()?
         .patient();
-    let changed = |status: ClusterStatus| show(&report::of(status), json, members);
+    let changed = |status: ClusterStatus| show(&status, json, members);
     match args.command {
         ClusterCommand::Status { watch: true } => screen::watch(&client).await,
         ClusterCommand::Status { watch: false } => {
@@ -140,7 +138,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
         ClusterCommand::Replace(args) => changed(replace::run(&client, &args, yes).await?),
         ClusterCommand::TransferLeader { id } => {
             let status = client.transfer_leader(id).await?.body;
-            show(&report::of(status), json, heading)
+            show(&status, json, heading)
         }
         ClusterCommand::Drain { id } => changed(client.drain(id).await?.body),
         ClusterCommand::Doctor => {
@@ -171,8 +169,8 @@ async fn check(client: &Client, json: bool) -> Result<(), CliError> {
     }
 }
 
-async fn status(client: &Client) -> Result<ClusterReport, CliError> {
-    Ok(report::ask(client).await?)
+async fn status(client: &Client) -> Result<ClusterStatus, CliError> {
+    Ok(client.cluster_status().await?.body)
 }
 
 /// Asks for confirmation, naming the node. Does not ask if the node is no member. The server then

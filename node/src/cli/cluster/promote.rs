@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use client::api::cluster::ClusterStatus;
+use api::cluster::{ClusterStatus, Member, MemberRole};
 use client::{Client, ErrorCode};
 use service::cluster::has_advanced;
 use tokio::time::Instant;
-use wire::cluster::{Member, MemberRole};
 
 use crate::cli::error::CliError;
 use crate::limits::LEARNER_STALL_MAX_MS;
@@ -49,7 +48,7 @@ pub async fn run(client: &Client, id: u64) -> Result<ClusterStatus, CliError> {
             Err(error) if error.code() == Some(ErrorCode::Conflict) => error,
             result => return Ok(result?.body),
         };
-        let status = super::report::ask(client).await?;
+        let status = client.cluster_status().await?.body;
         let learner = status.members.iter().find(|it| it.node_id == id);
         if catch_up.last.is_none() {
             if learner.is_none_or(|it| it.role == MemberRole::Unreachable) {

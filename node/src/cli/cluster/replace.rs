@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
+use api::cluster::{ClusterStatus, Member, MemberRole};
 use clap::Args;
 use client::Client;
-use client::api::cluster::ClusterStatus;
 use service::cluster::quorum;
 use tokio::time::Instant;
-use wire::cluster::{ClusterReport, Member, MemberRole};
 
 use super::promote::{CatchUp, POLL};
 use crate::cli::ask::confirm;
@@ -41,7 +40,7 @@ pub async fn run(
 ) -> Result<ClusterStatus, CliError> {
     let old = args.old;
     let began = Instant::now();
-    let status = super::report::ask(client).await?;
+    let status = client.cluster_status().await?.body;
     if args.new == Some(old) {
         return Err(CliError::Usage("a node cannot replace itself".into()));
     }
@@ -78,7 +77,7 @@ async fn wait_for_vote(
 ) -> Result<u64, CliError> {
     let (mut said, mut catch_up) = (String::new(), CatchUp::begin());
     loop {
-        let status = super::report::ask(client).await?;
+        let status = client.cluster_status().await?.body;
         let has_quorum = quorum::of_report(&status).reached;
         let progress = match successor(&status, args)? {
             _ if !has_quorum => NO_QUORUM.to_owned(),
@@ -117,7 +116,7 @@ async fn wait_for_vote(
 
 /// Returns what the command is waiting for. A permanent learner replaces a voter only if the user
 /// names it, because it may serve reads.
-fn waiting(status: &ClusterReport, old: u64) -> String {
+fn waiting(status: &ClusterStatus, old: u64) -> String {
     let copies = status
         .members
         .iter()
@@ -150,7 +149,7 @@ async fn promote(client: &Client, learner: &Member) -> Result<(), CliError> {
 /// may already be a voter. An even number of voters shows that, because clusters normally have an
 /// odd number. The new node is then the voter that joined last.
 fn successor<'a>(
-    status: &'a ClusterReport,
+    status: &'a ClusterStatus,
     args: &ReplaceArgs,
 ) -> Result<Option<&'a Member>, CliError> {
     if let Some(new) = args.new {
@@ -177,11 +176,11 @@ fn successor<'a>(
     Ok(last.filter(|last| voters.is_multiple_of(2) && last.node_id > args.old))
 }
 
-fn find(status: &ClusterReport, node_id: u64) -> Option<&Member> {
+fn find(status: &ClusterStatus, node_id: u64) -> Option<&Member> {
     members(status).find(|member| member.node_id == node_id)
 }
 
-fn members(status: &ClusterReport) -> impl Iterator<Item = &Member> {
+fn members(status: &ClusterStatus) -> impl Iterator<Item = &Member> {
     status.members.iter()
 }
 

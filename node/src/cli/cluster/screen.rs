@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use api::cluster::{ClusterStatus, Member};
 use client::Client;
 use service::cluster::findings::findings;
 use service::cluster::quorum;
-use wire::cluster::{ClusterReport, Member};
 
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
@@ -22,7 +22,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub async fn watch(client: &Client) -> Result<(), CliError> {
     loop {
         let mut screen = Vec::new();
-        match super::report::ask(client).await {
+        match client.cluster_status().await.map(|answer| answer.body) {
             Ok(status) => show(&mut screen, &status)?,
             Err(error) => writeln!(screen, "{error}")?,
         }
@@ -36,7 +36,7 @@ pub async fn watch(client: &Client) -> Result<(), CliError> {
 }
 
 /// Shows the leader, the votes, the members and any problems.
-pub fn show(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
+pub fn show(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
     heading(out, status)?;
     members(out, status)?;
     for line in status.members.iter().filter_map(transfer) {
@@ -64,7 +64,7 @@ pub fn transfer(member: &Member) -> Option<String> {
 }
 
 /// Shows the leader and the votes.
-pub fn heading(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
+pub fn heading(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
     writeln!(out, "cluster  {}", status.cluster_id)?;
     let quorum = quorum::of_report(status);
     let mut members = status.members.iter();
@@ -87,7 +87,7 @@ pub fn heading(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
 }
 
 /// Shows the members as a table.
-pub fn members(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
+pub fn members(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
     let headers = [
         "node",
         "role",
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use crate::cli::cluster::fixture::{cluster, gone, learner, voter};
 
-    fn text(status: &ClusterReport) -> String {
+    fn text(status: &ClusterStatus) -> String {
         let mut out = Vec::new();
         show(&mut out, status).unwrap();
         String::from_utf8(out).unwrap()

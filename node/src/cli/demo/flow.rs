@@ -3,8 +3,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use client::api::sql::ResultSet;
-use client::api::topics::StartPosition;
+use api::ResultSet;
 use client::{
     Answer, Body, Client, Consumer, ConsumerOptions, FileReference, Record, RequestOptions, Upload,
 };
@@ -125,10 +124,7 @@ struct Question {
 }
 
 async fn take_question(people: &People, screen: &Screen) -> Result<Question, CliError> {
-    let options = ConsumerOptions {
-        start: StartPosition::Earliest,
-        ..ConsumerOptions::default()
-    };
+    let options = ConsumerOptions::default();
     let consumer = Consumer::new(people.agent.pinned_to(1), TOPIC, GROUP, options);
     screen.sent(
         "agent",
@@ -277,7 +273,7 @@ async fn run(
 }
 
 /// Returns the result of the last statement, which contains a transaction's receipt.
-fn single(answer: &Answer<client::api::SqlResponse>) -> Result<ResultSet, CliError> {
+fn single(answer: &Answer<api::SqlResponse>) -> Result<ResultSet, CliError> {
     let last = answer.results.last().cloned();
     last.ok_or_else(|| CliError::Answer("no result".into()))
 }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use api::cluster::{ClusterStatus, MemberRole};
 use client::Client;
-use client::api::cluster::{ClusterStatus, MemberRole};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 use ulid::Ulid;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use client::api::SqlRequest;
-use client::api::topics::{ConsumeRequest, Message, Op, StartPosition};
+use api::SqlRequest;
+use api::topics::{ConsumeRequest, Message, Op, StartPosition};
 use client::{Client, Record, RequestOptions};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
@@ -163,18 +163,11 @@ mod tests {
             "id": "a", "author": "user", "msg": msg, "attachment": null, "created": "t",
             "_table": "demo.messages", "_deleted": op == Op::Delete,
         });
-        Message {
-            topic_id: TOPIC.into(),
-            partition_id: 0,
-            offset,
-            payload: STANDARD.encode(row.to_string()),
-            key: Some("a".into()),
-            timestamp_ms: 0,
-            user: Some("user_123".into()),
-            op,
-            deliveries: None,
-            index: None,
-        }
+        let message = json!({
+            "topic_id": TOPIC, "partition_id": 0, "offset": offset, "key": "a", "timestamp_ms": 0,
+            "payload": STANDARD.encode(row.to_string()), "user": "user_123", "op": op,
+        });
+        serde_json::from_value(message).unwrap()
     }
 
     fn row(msg: &str) -> Vec<Value> {

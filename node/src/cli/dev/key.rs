@@ -1,7 +1,7 @@
 //! Creates the API key of a project's worker.
 
-use client::api::auth::{KeysResponse, NewKeyRequest, NewKeyResponse};
-use client::api::{ReceivedError, paths};
+use api::auth::{KeysResponse, NewKeyRequest, NewKeyResponse};
+use api::{ReceivedError, paths};
 use reqwest::RequestBuilder;
 
 use super::node::Node;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use client::api::auth::NewKeyResponse;
+use api::auth::NewKeyResponse;
 use futures::future::join_all;
 use tokio::process::Command;
 

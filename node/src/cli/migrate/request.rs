@@ -3,7 +3,7 @@
 //! A file is always one request. The server then checks its syntax before anything runs, stops at
 //! the first error, and refuses to drop a column with values that the file's copy has missed.
 
-use client::api::SqlResponse;
+use api::SqlResponse;
 use client::{Client, ErrorCode};
 use types::copies::WAY_TO_REWRITE;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::api::SqlResponse;
+use api::SqlResponse;
 use client::{Client, ErrorCode, RequestOptions, UnknownCause};
 use ulid::Ulid;
 
@@ -45,7 +45,7 @@ pub async fn send_text(
     let options = RequestOptions::idempotent(Ulid::generate().to_string());
     let options = options.timeout(Duration::from_millis(MIGRATION_REQUEST_MAX_MS));
     let (mut attempts, mut conflicts, mut unknown) = (0, 0, None);
-    let request = wire::sql::SqlRequest {
+    let request = api::sql::SqlRequest {
         sql: Some(sql.to_owned()),
         // PostgreSQL's tools begin in this namespace too.
         namespace_id: Some("public".to_owned()),
@@ -53,7 +53,7 @@ pub async fn send_text(
         ..Default::default()
     };
     loop {
-        let error = match client.execute_json(&request, &options).await {
+        let error = match client.execute(&request, &options).await {
             Ok(answer) => return Ok(answer.body),
             // The server knows that a job has failed, even if it has committed for some owners.
             // After a `statement_timeout`, the job goes on instead.

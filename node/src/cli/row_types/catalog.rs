@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::results::DataType;
 use client::Client;
-use client::api::sql::DataType;
 use serde_json::Value;
 
 use crate::cli::error::CliError;
@@ -132,7 +132,7 @@ pub async fn find_files(client: &Client, table: &mut Table) -> Result<(), CliErr
     let [namespace, name] = [&table.namespace, &table.name].map(|name| name.replace('"', "\"\""));
     let query = format!("SELECT * FROM \"{namespace}\".\"{name}\" LIMIT 0");
     let results = client.query(query).await?.body.results;
-    let fields = results.iter().flat_map(|result| &result.schema);
+    let fields = results.iter().flat_map(api::ResultSet::columns);
     for (column, field) in table.columns.iter_mut().zip(fields) {
         if field.data_type == DataType::File {
             column.kind = Kind::File;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use client::api::{SqlRequest, SqlResponse};
+use api::{SqlRequest, SqlResponse};
 use client::{Answer, Client, RequestOptions};
 use encoding_rs::Encoding;
 

@@ -1,7 +1,7 @@
 //! Shows and moves the positions of consumer groups.
 
+use api::SqlRequest;
 use clap::Args;
-use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 
 use super::{ends, number, partition_count, print_table, select};

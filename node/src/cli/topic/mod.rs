@@ -5,9 +5,9 @@ mod tail;
 
 use std::io::{self, Write};
 
+use api::topics::{PartitionEnd, TopicPartition};
+use api::{ResultSet, SqlRequest};
 use clap::{Args, Subcommand};
-use client::api::topics::{PartitionEnd, TopicPartition};
-use client::api::{ResultSet, SqlRequest};
 use client::{Client, RequestOptions};
 use serde_json::Value;
 
@@ -189,7 +189,7 @@ pub(in crate::cli) async fn select(
     let request = SqlRequest::with_params(sql, params);
     let answer = client.execute(&request, &RequestOptions::read()).await?;
     let Some(ResultSet {
-        schema,
+        schema: Some(schema),
         rows: Some(rows),
         ..
     }) = answer.body.results.into_iter().next()

@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
+use api::topics::{ConsumeRequest, Message, Op, StartPosition};
 use chrono::{DateTime, SecondsFormat};
 use clap::{Args, ValueEnum};
-use client::api::topics::{ConsumeRequest, Message, Op, StartPosition};
 use client::{Client, Record};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -173,7 +173,7 @@ impl Reader {
 fn line(message: &Message, format: TailFormat) -> String {
     let payload = match Record::try_from(message) {
         Ok(record) => record.payload,
-        Err(_) => message.payload.clone().into_bytes(),
+        Err(_) => message.payload.as_str().into(),
     };
     match format {
         TailFormat::Text => format!(
@@ -223,19 +223,12 @@ mod tests {
 
     #[test]
     fn each_message_is_one_line() {
-        let message = Message {
-            topic_id: "demo.events".into(),
-            partition_id: 0,
-            offset: 7,
-            // The payload is {"m":"ü"} and a line break, which must not break the output line.
-            payload: "eyJtIjoiw7wifQo=".into(),
-            key: Some("k".into()),
-            timestamp_ms: 1_776_513_600_123,
-            user: None,
-            op: Op::Insert,
-            deliveries: None,
-            index: None,
-        };
+        // The payload is {"m":"ü"} and a line break, which must not break the output line.
+        let message = serde_json::json!({
+            "topic_id": "demo.events", "partition_id": 0, "offset": 7, "key": "k", "op": "Insert",
+            "payload": "eyJtIjoiw7wifQo=", "timestamp_ms": 1_776_513_600_123_i64,
+        });
+        let message: Message = serde_json::from_value(message).unwrap();
         assert_eq!(
             line(&message, TailFormat::Text),
             "0:7  2026-04-18T12:00:00.123Z  insert  -  {\"m\":\"ü\"}\u{fffd}"

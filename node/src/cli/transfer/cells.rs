@@ -1,7 +1,7 @@
 //! Converts cells from JSON to the text that CSV files and parameters contain.
 
-use client::api::Param;
-use client::api::sql::{DataType, SchemaField};
+use api::Param;
+use api::results::{DataType, SchemaField};
 use pgwire::api::Type;
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::Value;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::api::sql::SchemaField;
+use api::results::SchemaField;
 
 use super::OWNER;
 

@@ -287,7 +287,7 @@ impl Csv {
 
 #[cfg(test)]
 mod tests {
-    use client::api::Param;
+    use api::Param;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
+use api::SqlRequest;
+use api::results::DataType;
 use clap::Args;
-use client::api::SqlRequest;
-use client::api::sql::DataType;
 use client::{Client, RequestOptions};
 use sql::query::ParquetWriter;
 
@@ -193,7 +193,11 @@ async fn arrays(client: &Client, query: &str) -> BTreeMap<String, Elements> {
     let Ok(answer) = client.query(types).await else {
         return BTreeMap::new();
     };
-    let columns = answer.body.results.into_iter().flat_map(|set| set.schema);
+    let columns = answer
+        .body
+        .results
+        .into_iter()
+        .flat_map(|set| set.schema.unwrap_or_default());
     let arrays = columns.filter_map(|column| Some((Elements::of(&column)?, column.name)));
     arrays.map(|(elements, name)| (name, elements)).collect()
 }
@@ -202,7 +206,7 @@ async fn arrays(client: &Client, query: &str) -> BTreeMap<String, Elements> {
 async fn export_parquet(client: &Client, sql: String, file: &mut Output) -> Result<(), CliError> {
     let request = SqlRequest::new(sql);
     let options = RequestOptions::read();
-    let failed = |error| CliError::statement(error, &request.sql);
+    let failed = |error| CliError::statement(error, request.text());
     let parts = client.arrow_parts(&request, &options).await;
     let mut parts = parts.map_err(failed)?;
     let mut writer = ParquetWriter::new(file.create()?);
@@ -234,7 +238,7 @@ async fn export_lines(
 ) -> Result<(), CliError> {
     let request = SqlRequest::new(sql);
     let options = RequestOptions::read();
-    let failed = |error| CliError::statement(error, &request.sql);
+    let failed = |error| CliError::statement(error, request.text());
     let mut rows = client.row_lines(&request, &options).await.map_err(failed)?;
     while let Some(line) = rows
         .next()
@@ -255,7 +259,11 @@ async fn export_lines(
         // Without rows, the names of the columns are still unknown. Get them from the usual JSON
         // response.
         let answer = client.execute(&request, &options).await.map_err(failed)?;
-        let schema = answer.body.results.into_iter().flat_map(|set| set.schema);
+        let schema = answer
+            .body
+            .results
+            .into_iter()
+            .flat_map(|set| set.schema.unwrap_or_default());
         file.begin(schema.map(|field| field.name))?;
     }
     Ok(())

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
+use api::Param;
+use api::results::DataType;
 use clap::Args;
 use client::Client;
-use client::api::Param;
-use client::api::sql::DataType;
 use encoding_rs::Encoding;
 use sql::names::quoted;
 

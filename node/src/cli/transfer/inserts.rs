@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::api::{Param, SqlRequest};
+use api::{Param, SqlRequest};
 use client::{Body, Client, FileReference, RequestOptions, Upload};
 use serde_json::Value as Json;
 use tokio::fs::File;
@@ -137,7 +137,7 @@ impl<'a> Inserts<'a> {
             sql = format!("EXECUTE AS USER ${} ({sql})", params.len());
         }
         let request = SqlRequest {
-            sql,
+            sql: Some(sql),
             params: Some(params),
             ..SqlRequest::default()
         };

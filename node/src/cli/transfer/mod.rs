@@ -19,8 +19,8 @@ mod rows;
 mod spelling;
 mod times;
 
+use api::results::SchemaField;
 use client::Client;
-use client::api::sql::SchemaField;
 use node_pg::CopyTable;
 use serde_json::Value;
 use sql::statement::CopySubject;
@@ -64,7 +64,7 @@ impl Table {
             .body
             .results
             .into_iter()
-            .flat_map(|set| set.schema)
+            .flat_map(|set| set.schema.unwrap_or_default())
             .collect())
     }
 

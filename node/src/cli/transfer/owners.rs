@@ -1,7 +1,7 @@
 //! Reads the rows of all owners of a USER or STREAM table. Only EXECUTE AS USER returns the rows of
 //! another user. Its results are not streamed, so they are read in pages.
 
-use client::api::{Param, SqlRequest};
+use api::{Param, SqlRequest};
 use client::{Client, RequestOptions};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -25,7 +25,7 @@ struct Response {
 
 #[derive(Deserialize)]
 struct Page {
-    schema: Vec<client::api::sql::SchemaField>,
+    schema: Vec<api::results::SchemaField>,
     rows: Vec<Vec<Param>>,
 }
 
@@ -35,14 +35,14 @@ pub async fn refuse_partial(client: &Client, query: &str) -> Result<(), CliError
     let Ok(&[query]) = sql::split(query).as_deref() else {
         return Ok(());
     };
-    let request = wire::sql::SqlRequest {
+    let request = SqlRequest {
         // The line break ends a comment that the query may end with.
         sql: Some(format!("EXPLAIN ({query}\n)")),
         row_security: Some(false),
         ..Default::default()
     };
     let options = RequestOptions::read();
-    let Err(error) = client.execute_json::<Json>(&request, &options).await else {
+    let Err(error) = client.execute(&request, &options).await else {
         return Ok(());
     };
     let state = error.received().and_then(|of| of.sqlstate.as_deref());

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use client::api::Param;
+use api::Param;
 use indicatif::ProgressBar;
 use serde_json::Value as Json;
 use sql::query::ParquetReader;

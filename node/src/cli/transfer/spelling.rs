@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use api::Param;
+use api::results::{DataType as ApiType, SchemaField};
 use clap::ValueEnum;
-use client::api::Param;
-use client::api::sql::{DataType as ApiType, SchemaField};
 use pgwire::api::Type;
 use serde_json::Value as Json;
 use sql::values::datetime::time_tz::TIMETZ;
@@ -378,7 +378,7 @@ fn value_type(column: &SchemaField) -> Option<DataType> {
         Some(Type::INTERVAL_ARRAY) => DataType::Interval,
         Some(Type::JSON_ARRAY | Type::JSONB_ARRAY) => DataType::Json,
         _ if column.data_type == ApiType::Array => return None,
-        _ => column.data_type.column_type().into(),
+        _ => column.data_type.column_type(),
     })
 }
 

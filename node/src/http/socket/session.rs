@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::headers::Consistency;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use bytes::Bytes;
 use futures::SinkExt;
@@ -20,7 +21,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use types::limits::{LIVE_STALL_MAX_MS, NAME_MAX_BYTES};
 use types::{Error, ErrorCode};
-use wire::headers::Consistency;
 
 use super::messages::{self, Request, Wanted};
 use super::subscription::{self, Client, End, Link, Report};

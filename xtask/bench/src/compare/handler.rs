@@ -112,7 +112,13 @@ fn answer() -> Bytes {
         row_count: 1,
         ..ResultSet::default()
     };
-    let response = SqlResponse::success(vec![result], 0.1);
+    let response = SqlResponse {
+        status: api::sql::Status::Success,
+        results: vec![result],
+        took: 0.1,
+        error: None,
+        next: None,
+    };
     let text = serde_json::to_vec(&response).expect("strings are JSON");
     text.into()
 }

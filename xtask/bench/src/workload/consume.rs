@@ -147,7 +147,7 @@ fn dense(messages: &[Message], expected: Option<u64>) -> Result<u64, BenchError>
 
 /// Calculates the size of a payload from its base64 text.
 fn payload_bytes(message: &Message) -> usize {
-    let text = message.payload.as_bytes();
+    let text = message.payload.as_str().as_bytes();
     let padding = text.iter().rev().take_while(|&&byte| byte == b'=').count();
     text.len() / 4 * 3 - padding
 }

@@ -3,8 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::paths;
-use api::topics::{AckRequest, ConsumeRequest, ConsumeResponse, StartPosition};
-use api::workers::{ConsumeBody, EarlierAck};
+use api::topics::{AckRequest, ConsumeRequest, ConsumeResponse, EarlierAck, StartPosition};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
@@ -165,10 +164,10 @@ impl Consumer for Chained {
         if held.messages.is_empty() {
             return Ok(0);
         }
-        let mut body: ConsumeBody =
+        let mut body: ConsumeRequest =
             serde_json::from_slice(&member.claim_body).expect("is a request");
         // A wait after the last batch would count as the time of its ack.
-        body.request.timeout_seconds = Some(0);
+        body.timeout_seconds = Some(0);
         body.ack = Some(EarlierAck {
             lease_id: held.lease_id,
             ..EarlierAck::default()

@@ -1,11 +1,11 @@
 //! Parses request bodies and header values. The first byte of the input selects the type.
 
+use api::cluster::{AddMemberRequest, DigestQuery, DrainRequest, TransferLeaderRequest};
+use api::headers::Consistency;
+use api::sql::{EncodedResponse, SqlRequest};
+use api::topics::{AckRequest, ConsumeRequest, ExtendRequest, LatestOffsetsRequest, NackRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use wire::cluster::{AddMemberRequest, DigestQuery, DrainRequest, TransferLeaderRequest};
-use wire::headers::Consistency;
-use wire::sql::{SqlRequest, SqlResponse};
-use wire::topics::{AckRequest, ConsumeRequest, ExtendRequest, LatestOffsetsRequest, NackRequest};
 
 /// Parses a body, serializes the result and parses it again, which must give the same value.
 pub fn run(data: &[u8]) {
@@ -24,8 +24,8 @@ pub fn run(data: &[u8]) {
         8 => comes_back::<DrainRequest>(body),
         9 => comes_back::<DigestQuery>(body),
         10 => {
-            drop(serde_json::from_slice::<SqlResponse>(body));
-            drop(wire::error::read(body));
+            drop(serde_json::from_slice::<EncodedResponse>(body));
+            drop(api::ReceivedError::read(500, body).into_error());
         }
         _ => header(body),
     }

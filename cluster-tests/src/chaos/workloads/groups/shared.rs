@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use client::api::{headers, paths};
+use client::api::{SqlRequest, headers, paths};
 use client::{Answer, Error, RequestOptions, UnknownCause};
 use serde_json::{Value, json};
 
@@ -21,8 +21,6 @@ pub(super) enum Fate {
     Refused,
     /// It was in doubt, and has then succeeded singly.
     Repeated,
-    /// The node is too old for the route, and the commit has succeeded singly.
-    OlderNode,
 }
 
 /// The shared requests of one member.
@@ -45,20 +43,19 @@ impl SharedCommits {
     pub(super) async fn send(&mut self, recorder: &RecordingClient, commits: &[(String, String)]) {
         let asked = self.request(recorder, commits);
         let told = recorder.tell("commits", &commits[0].0, asked).await;
-        let (status, text) = told.answer.map(|answer| answer.body).unwrap_or_default();
+        let text = told.answer.map(|answer| answer.body).unwrap_or_default();
         let lines: Vec<Value> = text.lines().filter_map(|line| line.parse().ok()).collect();
         for (position, (key, sql)) in commits.iter().enumerate() {
             let line = lines.iter().find(|line| line["commit"] == position);
             let fate = match line {
                 Some(line) if line["status"] == 200 => Fate::Applied,
                 Some(line) if line["response"]["error"]["maybe_applied"] == false => Fate::Refused,
-                _ if status == 404 => Fate::OlderNode,
                 _ => Fate::Repeated,
             };
-            if matches!(fate, Fate::OlderNode | Fate::Repeated) {
+            if fate == Fate::Repeated {
                 let once = RequestOptions::idempotent(key.as_str()).timeout(REQUEST_MAX);
-                let (client, request) = (recorder.anywhere(), json!({"sql": sql}));
-                let asked = client.execute_json::<Value>(&request, &once);
+                let (client, request) = (recorder.anywhere(), SqlRequest::new(sql));
+                let asked = client.execute(&request, &once);
                 // After a failure, the message is either done or delivered again.
                 if recorder.tell("done", key, asked).await.answer.is_err() {
                     continue;
@@ -73,7 +70,7 @@ impl SharedCommits {
         &mut self,
         recorder: &RecordingClient,
         commits: &[(String, String)],
-    ) -> Result<Answer<(u16, String)>, Error> {
+    ) -> Result<Answer<String>, Error> {
         let client = recorder.anywhere();
         let token = match self.token.take() {
             Some(token) => token,
@@ -100,13 +97,10 @@ impl SharedCommits {
         while let Ok(Some(chunk)) = response.chunk().await {
             bytes.extend_from_slice(&chunk);
         }
-        let body = (status, String::from_utf8_lossy(&bytes).into_owned());
-        Ok(Answer {
-            body,
-            index: None,
-            node: None,
+        Ok(Answer::new(
+            String::from_utf8_lossy(&bytes).into_owned(),
             url,
-        })
+        ))
     }
 }
 
@@ -124,7 +118,7 @@ pub(super) fn violations(fates: &[(String, Fate)], rows: &[String]) -> Vec<Strin
             _ => {}
         }
     }
-    if count(fates, Fate::Applied) + count(fates, Fate::OlderNode) == 0 {
+    if count(fates, Fate::Applied) == 0 {
         wrong.push("invalid: no commits have travelled together".to_owned());
     }
     wrong
@@ -140,7 +134,6 @@ mod tests {
             violations(&[("a".to_owned(), fate)], &[row.to_owned()]).join("; ")
         };
         assert_eq!(found(Fate::Applied, "a"), "");
-        assert_eq!(found(Fate::OlderNode, "a"), "");
         assert!(found(Fate::Applied, "b").contains("commit a is lost"));
         assert!(found(Fate::Refused, "a").contains("commit a was refused"));
         assert!(found(Fate::Repeated, "a").contains("no commits have travelled"));

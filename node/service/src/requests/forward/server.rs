@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use raft::rpc::auth::Authenticator;
@@ -15,7 +16,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use types::limits::{DEADLINE_MAX_MS, RPC_MESSAGE_MAX_BYTES};
 use types::trace::TraceParent;
-use wire::headers::Consistency;
 
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
 use super::wire::forward_server::{Forward, ForwardServer};

@@ -1,8 +1,8 @@
 //! `POST /v1/api/transactions`: begins a transaction.
 
+use api::sql::OpenedTransaction;
 use sql::statement::UserStatements;
 use types::cell::timestamp_text;
-use wire::sql::OpenedTransaction;
 
 use crate::limits::TRANSACTION_IDLE_MAX_MS;
 use crate::requests::call::Reply;
@@ -20,7 +20,7 @@ impl Handler for BeginTransaction {
         number: 33,
         name: "begin_transaction",
         summary: "Begin a transaction that stays open between requests",
-        routes: &[Route::post(wire::paths::TRANSACTIONS)],
+        routes: &[Route::post(api::paths::TRANSACTIONS)],
         access: Access::AnyUser,
         served_by: ServedBy::Leader,
         // A retry may begin a second transaction. Nobody uses the first one then, so it expires.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::sql::{NextMessages, SqlRequest};
 use serde_json::Value as Json;
 use sql::values::cast;
 use sql::{Param, Statement};
@@ -11,7 +12,6 @@ use types::erased::Erased;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
-use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
 use crate::limits::REQUEST_COPIES_MAX;
@@ -67,7 +67,7 @@ impl BoundStatement {
 
     /// Returns a request without its parameters.
     pub(in crate::sql) fn texts_of(request: &SqlRequest) -> BoundStatement {
-        let part = |part: &wire::sql::SqlStatement| BoundPart {
+        let part = |part: &api::sql::SqlStatement| BoundPart {
             text: part.sql.clone(),
             params: Vec::new(),
         };
@@ -163,28 +163,14 @@ impl BoundStatement {
                 text: part.sql,
             })
         });
-        let id = |given: Option<wire::sql::Param>| {
-            let id = given
-                .filter(|_| request.next.is_some())
-                .map(|id| serde_json::from_str(id.json()));
-            id.transpose().map_err(|_| {
-                Error::new(
-                    ErrorCode::InvalidInput,
-                    "claim_id and consumer_id must be strings",
-                )
-            })
-        };
         let mut copies = Vec::new();
         remember(&mut copies, &request.copied);
         Ok(BoundStatement {
             copies,
             is_migration: request.script.is_some(),
             row_security: request.row_security,
-            next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
-            next_has_types: match request.column_types.filter(|_| request.next.is_some()) {
-                Some(given) => wants_types(&given)?,
-                None => false,
-            },
+            next_ids: [request.claim_id, request.consumer_id],
+            next_has_types: request.column_types.unwrap_or(false),
             params: params::read(params, &request.param_types)?,
             text,
             namespace: request.namespace_id,
@@ -249,16 +235,6 @@ impl BoundStatement {
     }
 }
 
-/// Reads the field `column_types` of a request.
-fn wants_types(given: &wire::sql::Param) -> Result<bool> {
-    serde_json::from_str(given.json()).map_err(|_| {
-        Error::new(
-            ErrorCode::InvalidInput,
-            "column_types must be true or false",
-        )
-    })
-}
-
 /// Returns the error for a request without statements.
 pub fn missing_sql() -> Error {
     Error::new(
@@ -311,14 +287,14 @@ impl JsonArray {
     /// Returns the arrays without a type in the parameters of a statement.
     pub fn all(
         statement: usize,
-        params: &[wire::sql::Param],
+        params: &[api::sql::Param],
         types: &[Option<String>],
         as_json: &[Option<String>],
     ) -> impl Iterator<Item = JsonArray> {
         let untyped = |(at, _): &(usize, _)| types.get(*at).is_none_or(Option::is_none);
         let params = params
             .iter()
-            .map(wire::sql::Param::json)
+            .map(api::sql::Param::json)
             .enumerate()
             .filter(untyped);
         let arrays = params.filter(|(_, json)| json.starts_with('['));

@@ -9,7 +9,7 @@ use types::{Error, ErrorCode, Result, limits};
 /// Reads null, booleans, numbers, strings and arrays, and converts them to their `types`. A type
 /// such as `JSON::JSONB` or `::INT[]` ends with the one that the parameter carries. Returns
 /// INVALID_PARAMETER with the number of the parameter for an object, and for invalid Unicode.
-pub fn read(params: &[wire::sql::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
+pub fn read(params: &[api::sql::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
     check_count(params.len())?;
     let all = params.iter().enumerate().map(|(at, given)| {
         let name = types.get(at).and_then(Option::as_deref);
@@ -22,7 +22,7 @@ pub fn read(params: &[wire::sql::Param], types: &[Option<String>]) -> Result<Vec
 
 /// Returns the least number of bytes that these parameters take after [`read`]. A number that is
 /// too large for a DOUBLE gets all its digits.
-pub fn least_bytes(params: &[wire::sql::Param]) -> usize {
+pub fn least_bytes(params: &[api::sql::Param]) -> usize {
     let digits = |json: &str| {
         let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
         let (_, exponent) = is_number.then(|| json.split_once(['e', 'E']))??;
@@ -187,7 +187,7 @@ mod tests {
     }
 
     fn read(params: &str) -> Result<Vec<Value>> {
-        let params: Vec<wire::sql::Param> = serde_json::from_str(params).expect("JSON");
+        let params: Vec<api::sql::Param> = serde_json::from_str(params).expect("JSON");
         super::read(&params, &[]).map(values)
     }
 
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_parameter_is_converted_to_its_type() {
-        let params: Vec<wire::sql::Param> =
+        let params: Vec<api::sql::Param> =
             serde_json::from_str(r#"["1.500", "2026-04-18", 7, null, "x"]"#).expect("JSON");
         let types = ["numeric", "DATE", "INT", "UUID"].map(|name| Some(name.to_owned()));
         let exact = Numeric::parse("1.500").expect("is a number");

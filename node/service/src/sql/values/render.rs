@@ -1,11 +1,11 @@
 //! Converts the planner's answers to results, and results to the form that is stored.
 
+use api::results::{Cells, DataType, EncodedResult, SchemaField};
 use serde_json::value::RawValue;
 use sql::{Answer, ResultColumn, Rows};
 use types::cell::{JsonStyle, padded, push_json_string, write_json};
 use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState, limits};
-use wire::results::{Cells, DataType, ResultSet, SchemaField};
 
 use crate::requests::call::json_bytes;
 
@@ -14,11 +14,11 @@ const SEPARATOR: &str = "\u{1e}";
 
 /// Returns the result for an answer, with its rows as JSON. Returns SQL_EXECUTION_ERROR if they and
 /// their columns need more than `room` bytes.
-pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<ResultSet> {
-    let mut result = ResultSet {
+pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<EncodedResult> {
+    let mut result = EncodedResult {
         tag: Some(tag.to_owned()),
         as_user: Some(as_user.to_owned()),
-        ..ResultSet::default()
+        ..EncodedResult::default()
     };
     let rows = match answer {
         Answer::Rows(rows) => {
@@ -52,21 +52,21 @@ pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<
 }
 
 /// Returns the result of a query, with its rows as values.
-pub fn values(Rows { columns, rows }: Rows) -> ResultSet {
-    ResultSet {
+pub fn values(Rows { columns, rows }: Rows) -> EncodedResult {
+    EncodedResult {
         schema: Some(schema(&columns)),
         row_count: rows.len() as u64,
         rows: Some(Cells::Values(
             columns.iter().map(|of| of.data_type).collect(),
             rows,
         )),
-        ..ResultSet::default()
+        ..EncodedResult::default()
     }
 }
 
 /// Returns results as they are stored with an idempotency key. Each lacks its closing brace,
-/// because the nodes of f516a101 append to this text.
-pub fn stored(results: &[ResultSet]) -> String {
+/// as in the records of earlier releases.
+pub fn stored(results: &[EncodedResult]) -> String {
     let unclosed = results.iter().map(|result| {
         // Only rows that are values cannot be serialized, and no write returns those.
         let mut json = serde_json::to_string(result).unwrap_or_default();
@@ -77,7 +77,7 @@ pub fn stored(results: &[ResultSet]) -> String {
 }
 
 /// Reads the text of [`stored`].
-pub fn from_stored(text: &str) -> Result<Vec<ResultSet>> {
+pub fn from_stored(text: &str) -> Result<Vec<EncodedResult>> {
     let read = |unclosed| serde_json::from_str(&format!("{unclosed}}}")).map_err(malformed);
     text.split(SEPARATOR).map(read).collect()
 }
@@ -107,7 +107,7 @@ pub fn schema(columns: &[ResultColumn]) -> Vec<SchemaField> {
 }
 
 /// Gives the columns of a result their exact types, see [`ResultColumn::exact`].
-pub fn make_exact(result: &mut ResultSet, columns: &[ResultColumn]) {
+pub fn make_exact(result: &mut EncodedResult, columns: &[ResultColumn]) {
     for (field, column) in result.schema.iter_mut().flatten().zip(columns) {
         (field.pg_type, field.pg_fields) = column.shown_type(true);
     }

@@ -2,12 +2,12 @@
 
 use std::pin::pin;
 
+use api::results::EncodedResult;
 use sql::Statement;
 use sql::statement::TableChange;
 use types::ids::{JobId, LogIndex};
 use types::job::JobState;
 use types::{Error, Result};
-use wire::results::ResultSet;
 
 use super::contention::Turn;
 use super::{Committer, Planned, Unit, Unplanned};
@@ -108,7 +108,11 @@ impl Committer<'_, '_> {
 
     /// Waits if a job fills an index of texts or vectors. Returns true and adds a notice if it
     /// outlasts the request, which then succeeds, because searches work without the index.
-    pub(super) async fn leaves_to(&self, job: JobId, results: &mut [ResultSet]) -> Result<bool> {
+    pub(super) async fn leaves_to(
+        &self,
+        job: JobId,
+        results: &mut [EncodedResult],
+    ) -> Result<bool> {
         let jobs = &self.cx.service.jobs;
         let is_left = tokio::select! {
             biased;
@@ -129,8 +133,8 @@ impl Committer<'_, '_> {
         &self,
         unit: &Unit<'_>,
         job: JobId,
-        results: Vec<ResultSet>,
-    ) -> Result<(LogIndex, Vec<ResultSet>)> {
+        results: Vec<EncodedResult>,
+    ) -> Result<(LogIndex, Vec<EncodedResult>)> {
         let jobs = &self.cx.service.jobs;
         jobs.wake();
         let done = jobs.wait_for_success(job, &self.cx.call.deadline);

@@ -1,5 +1,6 @@
 //! Stores the results of a unit under the request's idempotency key, and finds them again.
 
+use api::results::{DataType, EncodedResult};
 use bytes::Bytes;
 use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
@@ -9,7 +10,6 @@ use types::Result;
 use types::command::Idempotency;
 use types::outcome::{CommandResult, Outcome, Replayed};
 use types::schema::Role;
-use wire::results::{DataType, ResultSet};
 
 use super::{Committer, Unit};
 use crate::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
@@ -28,7 +28,7 @@ impl Committer<'_, '_> {
 
     pub(in crate::sql) fn idempotency(
         &self,
-        results: &[ResultSet],
+        results: &[EncodedResult],
         last: usize,
     ) -> Option<Idempotency> {
         let key = self.cx.call.idempotency_key.clone()?;
@@ -49,7 +49,7 @@ impl Committer<'_, '_> {
         // A worker or an administrator returns rows about other users without naming them. Apply
         // erases a response by any `as_user` in its text, and a replay ignores the unknown field.
         let own = self.cx.call.caller.as_ref().map(|of| of.user.as_str());
-        let is_unnamed = |of: &ResultSet| of.as_user.as_deref() == own && has_text(of);
+        let is_unnamed = |of: &EncodedResult| of.as_user.as_deref() == own && has_text(of);
         if fits && results.iter().any(is_unnamed) && self.cx.role() > Role::User {
             let about = serde_json::json!({"as_user": ANYBODY});
             answer.push_str(&format!(",\"about\":{about}"));
@@ -131,7 +131,7 @@ impl Committer<'_, '_> {
             let answer = Answer::done("Already done; the result was too large to be stored");
             let result = render::result(&answer, "DONE", &self.cx.caller()?.user, self.cx.room)?;
             let mut results = vec![
-                ResultSet {
+                EncodedResult {
                     result_lost: true,
                     ..result
                 };
@@ -153,7 +153,7 @@ impl Committer<'_, '_> {
 }
 
 /// Returns true if a result has notices, or cells that can hold text.
-fn has_text(result: &ResultSet) -> bool {
+fn has_text(result: &EncodedResult) -> bool {
     use DataType::{Array, Bytes, File, Json, Text};
     let mut types = result.schema.iter().flatten().map(|of| of.data_type);
     let has_column = types.any(|of| matches!(of, Text | Json | Bytes | File | Array));

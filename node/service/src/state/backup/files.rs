@@ -6,6 +6,7 @@
 
 use std::collections::HashSet;
 
+use api::backup::PartContent;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use storage::Read;
@@ -16,7 +17,6 @@ use storage::parts::{Cutter, Part};
 use tokio::sync::mpsc;
 use types::file::hex;
 use types::{Error, ErrorCode, Result};
-use wire::backup::PartContent;
 
 use super::stream::{Pace, pass_part};
 use crate::files::{Chunk, FileService, chunks_of};

@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
+use api::backup::PartContent;
 use bytes::Bytes;
 use storage::keys::meta;
 use storage::parts::Part;
 use tokio::sync::mpsc;
 use types::ids::{LogIndex, Version};
 use types::{Error, ErrorCode, Result};
-use wire::backup::PartContent;
 
 use super::BackupService;
 use super::files::send_files;

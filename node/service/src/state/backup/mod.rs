@@ -12,6 +12,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::backup::{BackupLine, BackupStart, FinishedBackup, PartContent};
+use api::error::topic_error;
+use api::paths;
 use bytes::Bytes;
 use raft::AppliedState;
 use storage::Read;
@@ -26,9 +29,6 @@ use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::schema::{BackupRecord, Role};
 use types::{Error, ErrorCode, Result};
-use wire::backup::{BackupLine, BackupStart, FinishedBackup, PartContent};
-use wire::error::topic_error;
-use wire::paths;
 
 use self::files::send_files;
 pub use self::files::{each_chunk, part_id, short_id};

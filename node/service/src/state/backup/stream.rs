@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use api::backup::{BackupLine, BackupPart, PartContent};
 use bytes::Bytes;
 use storage::parts::Part;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use types::limits::BACKUP_STALL_MAX_MS;
-use wire::backup::{BackupLine, BackupPart, PartContent};
 
 /// Limits the rate of a copy.
 pub(super) struct Pace {

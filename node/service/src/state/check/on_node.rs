@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use api::cluster::StateCheck;
+use api::paths;
 use sql::Planner;
 use storage::Snapshot;
 use topics::check::Definitions;
 use types::schema::Role;
-use wire::cluster::StateCheck;
-use wire::paths;
 
 use crate::requests::call::Reply;
 use crate::requests::handler::{CallContext, Handler, HandlerResult, NoBody};

@@ -81,8 +81,8 @@ impl Consensus {
     /// Returns a snapshot with the freshness that the call requires.
     pub async fn view_for(&self, call: &Call) -> Result<View, Error> {
         let index = match call.consistency {
-            wire::headers::Consistency::Linearizable => self.read_index(call.deadline.at()).await?,
-            wire::headers::Consistency::Local => 0,
+            api::headers::Consistency::Linearizable => self.read_index(call.deadline.at()).await?,
+            api::headers::Consistency::Local => 0,
         };
         self.view_at(index.max(call.min_index), call.deadline.at())
             .await

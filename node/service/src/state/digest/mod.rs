@@ -4,6 +4,8 @@ mod watched;
 
 use std::sync::Arc;
 
+use api::cluster::{DigestQuery, DigestResponse};
+use api::paths;
 use sql::{Catalog, Planner};
 use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Snapshot, chain};
@@ -12,8 +14,6 @@ use types::ids::{LogIndex, NodeId};
 use types::limits::DIGEST_MARK_ENTRIES;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
-use wire::cluster::{DigestQuery, DigestResponse};
-use wire::paths;
 
 use self::watched::Watched;
 use crate::requests::call::{Call, Reply};

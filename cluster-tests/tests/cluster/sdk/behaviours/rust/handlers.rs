@@ -141,10 +141,8 @@ async fn a_large_job_commits() {
     let mut app = App::start(3).await;
     // This lock holds the commit up after its first request, until the leader is killed.
     let client = app.cluster.client_from(app.leader);
-    let holder = RequestOptions {
-        transaction: Some(client.begin().await.unwrap().body.transaction_id),
-        ..RequestOptions::default()
-    };
+    let mut holder = RequestOptions::default();
+    holder.transaction = Some(client.begin().await.unwrap().body.transaction_id);
     let lock = SqlRequest::new(LOCK);
     client.execute(&lock, &holder).await.unwrap();
     app.ask(&["writes"]).await;

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime};
 
 use client::api::paths::{AUTH_LOGIN, TOPICS_CONSUME, TOPICS_NACK};
-use client::api::topics::StartPosition;
 use client::{Consumer, ConsumerOptions, Error, ErrorCode, Failure, Job};
 use cluster_tests::wait;
 use serde_json::json;
@@ -67,11 +66,8 @@ async fn a_foreign_response_is_an_outage() {
     idle.await.unwrap().unwrap();
     assert_eq!(app.alice.cells(ANSWERS).await, json!([["attempt 1"]]));
 
-    let options = ConsumerOptions {
-        start: StartPosition::Earliest,
-        timeout_seconds: 0,
-        ..ConsumerOptions::default()
-    };
+    let mut options = ConsumerOptions::default();
+    options.timeout_seconds = 0;
     let consumer = Consumer::new(proxy.client.clone(), "app.asked", "other", options);
     replace(&proxy, TOPICS_CONSUME, &FOREIGN);
     // A request has four tries.

@@ -106,10 +106,8 @@ async fn a_failing_or_slow_commit_holds_up_no_other_job() {
     app.root.ok(table).await;
     app.ask(&IDS).await;
     let holder = app.cluster.client();
-    let open = RequestOptions {
-        transaction: Some(holder.begin().await.unwrap().body.transaction_id),
-        ..RequestOptions::default()
-    };
+    let mut open = RequestOptions::default();
+    open.transaction = Some(holder.begin().await.unwrap().body.transaction_id);
     holder.execute(&SqlRequest::new(LOCK), &open).await.unwrap();
 
     let barrier = Arc::new(Barrier::new(IDS.len()));

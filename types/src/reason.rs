@@ -4,6 +4,7 @@ macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
         /// A case of an error code to which a program may react in its own way.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
         pub enum ErrorReason {
             $($(#[$doc])* $name,)*
         }

@@ -1,5 +1,5 @@
-//! The codes of errors. Released clients decide by them, so a new case gets a [`crate::Reason`]
-//! instead of a new code.
+//! The codes of errors. The SDKs and their programs decide by them, so a new case gets an
+//! [`crate::ErrorReason`] instead of a new code.
 
 use std::fmt;
 
@@ -12,6 +12,7 @@ macro_rules! codes {
     )*) => {
         /// The kind of an error.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
         pub enum ErrorCode {
             $($(#[$doc])* $name,)*
         }

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use types_server::cell::{JsonStyle, push_json_string, timestamp_text, to_text, write_json};
-use types_server::enum_type::EnumLabel;
-use types_server::interval::Interval;
-use types_server::numeric::Numeric;
-use types_server::opaque::{OpaqueType, OpaqueValue};
-use types_server::value::Value;
+use types::cell::{JsonStyle, push_json_string, timestamp_text, to_text, write_json};
+use types::enum_type::EnumLabel;
+use types::interval::Interval;
+use types::numeric::Numeric;
+use types::opaque::{OpaqueType, OpaqueValue};
+use types::value::Value;
 
 fn json(value: &Value, style: JsonStyle) -> String {
     let mut out = String::new();

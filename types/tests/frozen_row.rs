@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use types_server::enum_type::EnumLabel;
-use types_server::ids::ColumnId;
-use types_server::interval::Interval;
-use types_server::numeric::Numeric;
-use types_server::opaque::{OpaqueType, OpaqueValue};
-use types_server::row::{MalformedRow, decode, decode_columns, encode, schema_version};
-use types_server::value::Value;
+use types::enum_type::EnumLabel;
+use types::ids::ColumnId;
+use types::interval::Interval;
+use types::numeric::Numeric;
+use types::opaque::{OpaqueType, OpaqueValue};
+use types::row::{MalformedRow, decode, decode_columns, encode, schema_version};
+use types::value::Value;
 
 /// Returns an enum value as it is read from a row, without its label.
 fn stored_enum(position: Vec<u8>) -> Value {

@@ -3,21 +3,24 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use types::value::DataType as ColumnType;
 use utoipa::ToSchema;
 
 /// Result of one statement.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct ResultSet {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(bound = "")]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+pub struct ResultSet<R = Rows> {
     /// Columns of the rows. Absent if the statement returns no rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub schema: Option<Vec<SchemaField>>,
     /// Rows, with cells in the order of the columns. Absent if the statement returns no rows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<Vec<Value>>>)]
-    pub rows: Option<Cells>,
+    pub rows: Option<R>,
     /// Number of rows that were returned or, for a write, affected.
     pub row_count: u64,
     /// Human-readable message, from a statement that returns no rows.
@@ -57,7 +60,20 @@ pub struct ResultSet {
     pub copied: Vec<types::copies::Copied>,
 }
 
-/// The rows of a result.
+impl<R> ResultSet<R> {
+    /// Returns the columns of the rows, or none if the statement returns no rows.
+    pub fn columns(&self) -> &[SchemaField] {
+        self.schema.as_deref().unwrap_or_default()
+    }
+}
+
+/// The rows of a result as a client reads them.
+pub type Rows = Vec<Vec<Value>>;
+
+/// A result as the server keeps it.
+pub type EncodedResult = ResultSet<Cells>;
+
+/// The rows of a result as the server keeps them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged, from = "Box<RawValue>")]
 pub enum Cells {
@@ -69,6 +85,12 @@ pub enum Cells {
     Values(Vec<ColumnType>, Vec<Vec<types::value::Value>>),
 }
 
+impl Default for Cells {
+    fn default() -> Cells {
+        Cells::Values(Vec::new(), Vec::new())
+    }
+}
+
 impl From<Box<RawValue>> for Cells {
     fn from(rows: Box<RawValue>) -> Cells {
         Cells::Json(rows)
@@ -77,6 +99,7 @@ impl From<Box<RawValue>> for Cells {
 
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct SchemaField {
     /// Name of the column.
     pub name: String,
@@ -204,6 +227,7 @@ impl DataType {
 
 /// Position of a write in the log, and the messages that it created.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Receipt {
     /// Log index of the write. Send it as `Duet-Min-Index` to read this write on any node.
     pub index: u64,
@@ -215,6 +239,7 @@ pub struct Receipt {
 
 /// Consecutive messages that one write created in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct MessageRange {
     /// Name of the topic.
     pub topic_id: String,

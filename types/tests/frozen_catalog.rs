@@ -1,8 +1,8 @@
 //! Tests the JSON of catalog records. A record that does not use a newer field must be stored in
 //! the same form as by earlier versions.
 
-use types_server::schema::{Namespace, ScramVerifier, User};
-use types_server::temporary::TemporarySession;
+use types::schema::{Namespace, ScramVerifier, User};
+use types::temporary::TemporarySession;
 
 #[test]
 fn a_user_without_a_scram_verifier_is_stored_as_before() {

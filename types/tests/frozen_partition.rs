@@ -2,7 +2,7 @@
 //! order. The expected values were computed from the specification of XXH64, not with the code
 //! under test.
 
-use types_server::partition::partition_of;
+use types::partition::partition_of;
 
 #[test]
 fn partitions_are_frozen() {

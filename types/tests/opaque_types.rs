@@ -1,10 +1,10 @@
-//! Checks the definition of each type in `types/server/src/opaque/`.
+//! Checks the definition of each type in `types/src/opaque/`.
 
 use std::collections::BTreeSet;
 
-use types_server::opaque::{OpaqueType, OpaqueValue};
-use types_server::row;
-use types_server::value::{DataType, Value};
+use types::opaque::{OpaqueType, OpaqueValue};
+use types::row;
+use types::value::{DataType, Value};
 
 #[test]
 fn definitions_are_consistent() {

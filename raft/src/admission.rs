@@ -14,6 +14,7 @@ use crate::error::{MembershipError, ProposeError};
 use crate::join::{Hello, hello};
 use crate::replica::Replica;
 use crate::rpc::messages::{JoinRequest, JoinResponse, MemberRecord};
+use crate::rpc::versions;
 use crate::type_config::Member;
 
 /// The reason why a node is not admitted.
@@ -98,6 +99,12 @@ fn is_founder_registered(replica: &Replica) -> bool {
 /// Refuses a build that is too old for the entries in the log, since it would stop at the first of
 /// them. During a rolling upgrade, both the old and the new build may join.
 fn check_build(replica: &Replica, joining: &Member) -> Result<(), NotAdmitted> {
+    versions::check(
+        &format!("the node at {}", joining.rpc),
+        joining.apply_version,
+    )
+    .inspect_err(|refusal| versions::log_refusal(refusal))
+    .map_err(NotAdmitted::Refused)?;
     let applied = replica.store.applied().apply_version;
     let needs = common_apply_version(&replica.core).map_or(applied, |common| common.max(applied));
     if joining.apply_version >= needs {

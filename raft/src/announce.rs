@@ -20,7 +20,7 @@ use crate::network::peers::Lane;
 use crate::removal::was_removed;
 use crate::replica::Replica;
 use crate::rpc::messages::{AnnounceRequest, AnnounceResponse};
-use crate::rpc::path;
+use crate::rpc::{path, versions};
 use crate::type_config::Member;
 
 /// Time between announcements, until the membership agrees with them.
@@ -141,7 +141,7 @@ pub(crate) async fn answer_announcement(
     member: Option<Member>,
 ) -> AnnounceResponse {
     if let Some(member) = &member
-        && let Err(refused) = check_address(replica, from, &member.rpc).await
+        && let Err(refused) = check_member(replica, from, member).await
     {
         return AnnounceResponse {
             refused,
@@ -185,6 +185,12 @@ pub(crate) async fn answer_announcement(
             AnnounceResponse::default()
         }
     }
+}
+
+/// Checks the release and the address that a node announces. An older release logs the error.
+async fn check_member(replica: &Replica, node_id: NodeId, member: &Member) -> Result<(), String> {
+    versions::check(&format!("node {node_id}"), member.apply_version)?;
+    check_address(replica, node_id, &member.rpc).await
 }
 
 /// Checks that the node at the address is node `node_id` of this cluster; the error names the node

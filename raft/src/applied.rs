@@ -51,8 +51,8 @@ struct AppliedRecord {
     wall_time: WallTimeUs,
     #[prost(fixed64, tag = "5")]
     digest: u64,
-    /// 0 for versions below [`Feature::StoredVersion`], because older builds do not store this
-    /// field and all builds must write the same record.
+    /// 0 for versions below [`Feature::StoredVersion`], because the builds of these versions
+    /// did not store this field, and their entries must still give the same record.
     #[prost(uint32, tag = "6")]
     apply_version: u32,
 }

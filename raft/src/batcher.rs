@@ -10,8 +10,9 @@
 //! - An entry gets its time stamps just before it is proposed, so they are in log order.
 //! - An entry that appends messages ends with the claims that wait for them.
 //! - The queue is bounded by count and bytes.
-//! - An entry also contains the highest version of apply that all members support. An envelope that
-//!   needs a higher version is refused, because some member would stop at it.
+//! - An entry also contains the highest version of apply that all members support, and at least
+//!   [`APPLY_VERSION_MIN`]. An envelope that needs a higher version is refused, because some member
+//!   would stop at it.
 //!
 //! A `ForwardToLeader` error of openraft means that the entry was not appended. After any other
 //! error, the entry may still be committed.
@@ -24,7 +25,7 @@ use openraft::raft::ClientWriteResult;
 use prost::Message;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
-use types::command::{Claim, Entry, Envelope};
+use types::command::{APPLY_VERSION_MIN, Claim, Entry, Envelope};
 use types::ids::{LogIndex, NodeId};
 use types::limits::ENTRY_ENVELOPES_MAX;
 use types::outcome::Outcome;
@@ -224,7 +225,7 @@ impl Batcher {
             envelopes_in_flight: batcher.envelopes_in_flight.clone(),
             claims: batcher.claims.clone(),
             store: store.clone(),
-            apply_version: 1,
+            apply_version: APPLY_VERSION_MIN,
         };
         tokio::spawn(task.run());
         batcher
@@ -328,8 +329,8 @@ impl Batcher {
 
     /// Refuses an envelope that some member's build could not apply.
     fn check_apply_version(&self, needs: u32) -> Result<(), ProposeError> {
-        // Every build supports version 1, so most envelopes need no look at the membership.
-        if needs <= 1 {
+        // Most envelopes need no look at the membership.
+        if needs <= APPLY_VERSION_MIN {
             return Ok(());
         }
         match common_apply_version(&self.core) {
@@ -490,19 +491,17 @@ impl BatcherTask {
     fn apply_version(&mut self, envelopes: &[Envelope]) -> u32 {
         // All members supported these versions when the envelopes were queued.
         let needed = envelopes.iter().map(Envelope::apply_version);
-        let known = [
-            self.apply_version,
-            self.store.applied().apply_version,
-            common_apply_version(&self.core).unwrap_or(1),
-        ];
-        self.apply_version = needed.chain(known).max().unwrap_or(1);
+        let known = needed
+            .chain([self.store.applied().apply_version])
+            .chain(common_apply_version(&self.core));
+        self.apply_version = known.fold(self.apply_version, u32::max);
         self.apply_version
     }
 
-    /// The time stamps for an entry, if this node leads in `term` and may plan writes.
+    /// The time stamps for an entry, if this node leads in `term` and may propose entries.
     fn stamp(&self, term: u64) -> Result<Stamps, ProposeError> {
         let leadership = self.leadership.borrow();
-        let current = leadership.is_leader && leadership.ready_to_plan && leadership.term == term;
+        let current = leadership.ready_to_propose && leadership.term == term;
         let stamps = self.clock.stamp(term).filter(|_| current);
         stamps.ok_or(ProposeError::NotLeader {
             leader: leadership.leader,

@@ -110,10 +110,8 @@ impl ClockCheck {
         let answer = status::ask(&self.peers, node_id, rpc, StatusRequest::default()).await?;
         let Reading { monotonic, .. } = self.clock.read();
         let round_trip = monotonic.saturating_sub(before);
-        let wall_time: WallTimeUs = answer.wall_time;
-        // Older builds do not send their time, which is then 0.
-        let usable = wall_time != 0 && round_trip <= ROUND_TRIP_MAX;
-        Some(usable.then(|| offset(wall_time, before + round_trip / 2)))
+        let usable = round_trip <= ROUND_TRIP_MAX;
+        Some(usable.then(|| offset(answer.wall_time, before + round_trip / 2)))
     }
 }
 

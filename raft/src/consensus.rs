@@ -2,6 +2,7 @@
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
+use types::command::APPLY_VERSION_MIN;
 use types::ids::{LogIndex, NodeId};
 
 use crate::error::Stopped;
@@ -49,10 +50,12 @@ pub(crate) fn replication_lag(metrics: &Metrics, node_id: NodeId) -> LogIndex {
 }
 
 /// The highest version of apply that the builds of all members support. None if this node knows no
-/// members.
+/// members. A member that is recorded with less than [`APPLY_VERSION_MIN`] counts as having that
+/// version, because it cannot take part until it is upgraded.
 pub(crate) fn common_apply_version(core: &Core) -> Option<u32> {
     read_metrics(core, |metrics| {
         let members = metrics.membership_config.membership().nodes();
-        members.map(|(_, member)| member.apply_version).min()
+        let lowest = members.map(|(_, member)| member.apply_version).min();
+        lowest.map(|lowest| lowest.max(APPLY_VERSION_MIN))
     })
 }

@@ -5,7 +5,7 @@
 //! the response asks again with the same nonce, and gets the same id. The caller has to store the
 //! nonce on disk before the first request.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use crate::network::peers::{Lane, Peers};
 use crate::options::Secret;
 use crate::rpc::auth::Identity;
 use crate::rpc::messages::{HelloRequest, HelloResponse, JoinRequest, JoinResponse};
-use crate::rpc::path;
+use crate::rpc::{path, versions};
 use crate::type_config::Member;
 
 /// Timeout of a join request.
@@ -111,8 +111,10 @@ pub async fn join(options: JoinOptions, timeout: Duration) -> Result<Joined, Joi
     let peers = anonymous_peers(&options.secret, options.runtime.clone());
     let mut last = "no member was asked".to_owned();
     let asking = async {
+        let mut usable: BTreeSet<&String> = options.seeds.iter().collect();
         loop {
-            let mut queue: VecDeque<String> = options.seeds.iter().cloned().collect();
+            let seeds = options.seeds.iter().filter(|seed| usable.contains(seed));
+            let mut queue: VecDeque<String> = seeds.cloned().collect();
             // A response may name a leader. The limit ends this loop if nodes with outdated
             // information name each other as the leader.
             for _ in 0..2 * options.seeds.len() + 2 {
@@ -128,6 +130,15 @@ pub async fn join(options: JoinOptions, timeout: Duration) -> Result<Joined, Joi
                         queue.push_front(answer.leader_rpc);
                     }
                     Ok(_) => last = format!("{address} knows no leader"),
+                    // A seed may be the only member that is not upgraded yet.
+                    Err(status)
+                        if versions::is_refusal(status.message())
+                            && options.seeds.contains(&address)
+                            && usable.iter().any(|seed| **seed != address) =>
+                    {
+                        usable.remove(&address);
+                        last = format!("{address}: {}", status.message());
+                    }
                     Err(status) if is_final(&status) => {
                         return Err(JoinError::Refused(format!(
                             "{address}: {}",
@@ -165,7 +176,30 @@ async fn request(
         member: Some(options.member.clone()),
     };
     let peer = peers.peer(0, address, Lane::Requests)?;
+    let member = peer.unary(path::HELLO, HelloRequest::default(), HELLO_TIMEOUT);
+    check_release(member.await?, address, options).await?;
     peer.unary(path::JOIN, request, JOIN_TIMEOUT).await
+}
+
+/// Refuses a member whose release is too old. Such a leader would add this node to its cluster,
+/// although this node accepts none of its entries.
+async fn check_release(
+    member: HelloResponse,
+    address: &str,
+    options: &JoinOptions,
+) -> Result<(), Status> {
+    if member.cluster_id.is_empty() {
+        return Ok(());
+    }
+    // Members tell their status only to a caller with their cluster's name and an id.
+    let identity = Identity {
+        cluster_id: member.cluster_id,
+        node_id: NodeId::MAX,
+        secret: options.secret.clone(),
+    };
+    let peers = Peers::new(identity, options.runtime.clone());
+    let peer = peers.peer(member.node_id, address, Lane::Requests)?;
+    peer.connect().await
 }
 
 /// Returns true if another attempt cannot succeed.

@@ -6,6 +6,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use types::command::APPLY_VERSION_MIN;
 use types::ids::{NodeId, Term};
 
 use crate::clock::{Clock, LastStamped, Stamps};
@@ -27,9 +28,12 @@ pub struct Leadership {
     pub term: Term,
     /// True if this node is the leader.
     pub is_leader: bool,
-    /// True if this node may plan writes: it leads, has applied the first entry of its term and
-    /// with it everything that was committed before, and has compared its clock with the other
+    /// True if this node may propose entries: it leads, has applied the first entry of its term
+    /// and with it everything that was committed before, and has compared its clock with the other
     /// voters.
+    pub ready_to_propose: bool,
+    /// True if this node may plan writes: it may propose entries, and its state has at least
+    /// [`APPLY_VERSION_MIN`].
     pub ready_to_plan: bool,
 }
 
@@ -40,18 +44,23 @@ struct LeadershipFacts {
     leader: Option<NodeId>,
     term: Term,
     is_leader: bool,
+    ready_to_propose: bool,
     ready_to_plan: bool,
     membership: Option<LogId>,
 }
 
 impl LeadershipFacts {
-    fn of(metrics: &Metrics) -> LeadershipFacts {
+    fn of(metrics: &Metrics, is_clock_checked: bool, apply_version: u32) -> LeadershipFacts {
         let own = own_leadership(metrics);
+        // A new leader must not propose entries before its clock was compared with others.
+        let ready_to_propose =
+            own.is_some() && own == last_applied_leader(metrics) && is_clock_checked;
         LeadershipFacts {
             leader: metrics.current_leader,
             term: metrics.current_term,
             is_leader: own.is_some(),
-            ready_to_plan: own.is_some() && own == last_applied_leader(metrics),
+            ready_to_propose,
+            ready_to_plan: ready_to_propose && apply_version >= APPLY_VERSION_MIN,
             membership: *metrics.membership_config.log_id(),
         }
     }
@@ -94,9 +103,9 @@ pub(crate) fn follow(
         loop {
             let changed = {
                 let metrics = metrics.borrow_and_update();
-                let mut facts = LeadershipFacts::of(&metrics);
-                // A new leader must not propose entries before its clock was compared with others.
-                facts.ready_to_plan &= *clock_checked.borrow_and_update();
+                let is_clock_checked = *clock_checked.borrow_and_update();
+                let apply_version = store.applied().apply_version;
+                let facts = LeadershipFacts::of(&metrics, is_clock_checked, apply_version);
                 if facts.membership != known.membership {
                     update_addresses(&metrics, &peers);
                 }
@@ -147,9 +156,9 @@ fn publish(
     clock: &Clock,
     sender: &watch::Sender<Leadership>,
 ) {
-    // Start the lease clock before other tasks see that this node may plan, and stop it before they
-    // see that it may not.
-    if facts.ready_to_plan {
+    // Start the lease clock before other tasks see that this node may propose, and stop it before
+    // they see that it may not.
+    if facts.ready_to_propose {
         clock.lead(facts.term, last_stamped(store));
     } else {
         clock.follow();
@@ -158,6 +167,7 @@ fn publish(
         leader,
         term,
         is_leader,
+        ready_to_propose,
         ready_to_plan,
         ..
     } = facts;
@@ -166,6 +176,7 @@ fn publish(
         leader_member,
         term,
         is_leader,
+        ready_to_propose,
         ready_to_plan,
     };
     let before = sender.send_replace(now);

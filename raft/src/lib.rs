@@ -45,6 +45,7 @@ mod handle;
 pub mod join;
 pub mod leadership;
 pub mod log_store;
+mod lowest_version;
 mod members;
 mod membership;
 mod monitor;

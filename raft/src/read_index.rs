@@ -14,20 +14,17 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use openraft::ReadPolicy;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Interval, MissedTickBehavior};
-use tonic::{Code, Status};
+use tonic::Status;
 use types::ids::{LogIndex, NodeId};
 
 use crate::confirmation::{OwnVote, Tally};
 use crate::error::{ReadIndexError, Stopped};
 use crate::leadership::Leadership;
 use crate::network::VoterStream;
-use crate::network::peers::Lane;
-use crate::rpc::messages::{ConfirmResponse, ReadIndexRequest, ReadIndexResponse, VoterSet};
-use crate::rpc::path;
+use crate::rpc::messages::{ConfirmResponse, VoterSet};
 
 /// Maximum number of requests in the queue for the next round. More callers wait for a free slot.
 const QUEUE_MAX: usize = 16_384;
@@ -35,8 +32,6 @@ const QUEUE_MAX: usize = 16_384;
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after which a round asks all voters, and asks those again that could not be reached.
 const SLOW_AFTER: Duration = Duration::from_millis(20);
-/// Timeout of the leader's response if the leader has an older version.
-const OLDER_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a round that found no leader. A change of the leadership ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -182,8 +177,7 @@ impl Rounds {
     }
 
     async fn run_round(&mut self) -> Result<LogIndex, NoLeader> {
-        let leadership = self.leadership.borrow_and_update().clone();
-        let leader = leadership.leader.ok_or(NoLeader)?;
+        let leader = self.leadership.borrow_and_update().leader.ok_or(NoLeader)?;
         let own = self.own.answer();
         self.follow_voters(&own.voter_sets);
         self.idle.sort_by_key(|voter| voter.node_id() != leader);
@@ -201,13 +195,7 @@ impl Rounds {
             }
             tokio::select! {
                 biased;
-                Some(answered) = self.in_flight.next() => {
-                    let error = answered.answer.as_ref().err().map(Status::code);
-                    self.receive(answered, &mut tally);
-                    if error == Some(Code::Unimplemented) {
-                        return run_older_round(&self.own, leadership).await;
-                    }
-                }
+                Some(answered) = self.in_flight.next() => self.receive(answered, &mut tally),
                 _ = self.ticks.tick() => {
                     let elapsed = started.elapsed();
                     // If only answers to earlier rounds are missing, this round cannot succeed any
@@ -276,37 +264,6 @@ impl Rounds {
                 tally.fail(node_id);
                 self.idle.push(voter);
             }
-        }
-    }
-}
-
-/// A round with nodes whose versions do not know [`path::CONFIRM`]. The leader sends them
-/// heartbeats, and other nodes ask the leader for a read index that it has already confirmed.
-async fn run_older_round(own: &OwnVote, leadership: Leadership) -> Result<LogIndex, NoLeader> {
-    if leadership.is_leader {
-        let confirmed = own.core.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        return confirmed
-            .map(|reading| reading.read_log_id().index())
-            .map_err(|error| {
-                tracing::debug!(%error, "no quorum confirmed this node's leadership");
-                NoLeader
-            });
-    }
-    let (leader, member) = leadership
-        .leader
-        .zip(leadership.leader_member)
-        .ok_or(NoLeader)?;
-    let ask = async {
-        let peer = own.peers.peer(leader, &member.rpc, Lane::Requests)?;
-        peer.unary(path::READ_INDEX, ReadIndexRequest {}, OLDER_LEADER_TIMEOUT)
-            .await
-    };
-    match ask.await {
-        Ok(ReadIndexResponse { index: 0 }) => Err(NoLeader),
-        Ok(ReadIndexResponse { index }) => Ok(index),
-        Err(status) => {
-            tracing::debug!(leader, %status, "the leader returned no read index");
-            Err(NoLeader)
         }
     }
 }

@@ -38,7 +38,7 @@ use crate::rpc::auth::Identity;
 use crate::state_machine::{StateHandle, StateMachine, StateStore};
 use crate::transfer::LeaderTransfers;
 use crate::type_config::TypeConfig;
-use crate::{compaction, reclaim};
+use crate::{compaction, lowest_version, reclaim};
 
 /// This node's replica of the log and the state, with everything that keeps it up to date.
 pub(crate) struct Replica {
@@ -79,7 +79,7 @@ pub(crate) struct Replica {
 impl Replica {
     /// Opens the log and the state, and starts all tasks on the current runtime.
     pub(crate) async fn start(options: Options) -> Result<Replica, StartError> {
-        let config = options.config()?;
+        let (config, identity) = (options.config()?, identity(&options));
         let Options {
             node_id,
             cluster_id,
@@ -101,11 +101,6 @@ impl Replica {
         let state_machine = start_apply(&store, &log)?;
         let (machine, last_at_start) = (state_machine.handle(), log.last().map(|id| id.index));
 
-        let identity = Identity {
-            cluster_id: cluster_id.clone(),
-            node_id,
-            secret: secret.clone(),
-        };
         let peers = Peers::new(identity, runtime);
         let (events, findings) = (Arc::<EventCounters>::default(), Arc::<Findings>::default());
         let network = Network::new(node_id, peers.clone(), events.clone(), retention);
@@ -144,6 +139,7 @@ impl Replica {
         let tasks = vec![
             leadership_task,
             reads_task,
+            tokio::spawn(lowest_version::raise(batcher.clone(), leadership.clone())),
             tokio::spawn(ClockCheck::new(&own, &peers).run()),
             tokio::spawn(maintain_membership(changes.clone())),
             tokio::spawn(compaction),
@@ -194,7 +190,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns a read index if this node leads, for another node that asks.
+    /// Returns a read index if this node leads.
     pub(crate) async fn read_index_as_leader(&self) -> Result<LogIndex, NoLeader> {
         if !self.leadership.borrow().is_leader {
             return Err(NoLeader);
@@ -293,6 +289,14 @@ impl Replica {
             Ok(Err(error)) => tracing::error!(%error, "state not flushed"),
             Err(error) => tracing::error!(%error, "flush of the state panicked"),
         }
+    }
+}
+
+fn identity(options: &Options) -> Identity {
+    Identity {
+        cluster_id: options.cluster_id.clone(),
+        node_id: options.node_id,
+        secret: options.secret.clone(),
     }
 }
 

@@ -40,7 +40,7 @@ pub struct Status {
 pub struct LeaderClaim {
     /// Node id of the member.
     pub node_id: NodeId,
-    /// True if a quorum has answered it recently. None from older builds.
+    /// True if a quorum has answered it recently. None if that is not known.
     pub has_quorum: Option<bool>,
     /// The last entry that it has purged. A member whose log ends before it needs a snapshot.
     pub purged: LogIndex,
@@ -72,7 +72,7 @@ pub struct MemberStatus {
     pub lag: LogIndex,
     /// Index of the last entry in the member's newest snapshot; 0 if there is none.
     pub snapshot_index: LogIndex,
-    /// The snapshot that the member is receiving, if any. None from older builds.
+    /// The snapshot that the member is receiving, if any.
     pub snapshot_transfer: Option<SnapshotProgress>,
     /// Free space on the member's disk.
     pub disk: Disk,
@@ -83,7 +83,7 @@ pub struct MemberStatus {
     pub certificate_expires_in_s: Option<i64>,
     /// True if newer certificate files exist but cannot be used.
     pub certificate_refused: bool,
-    /// The reason for `certificate_refused`, unless the member has an older build.
+    /// The reason for `certificate_refused`.
     pub certificate_refusal: Option<String>,
     /// The reason why the member did not answer. If it did: a rejected connection to it that
     /// another member reports.
@@ -127,7 +127,7 @@ impl Role {
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member's response, and the milliseconds by which its clock is ahead of this node's.
-type Answer = (StatusResponse, Option<i64>);
+type Answer = (StatusResponse, i64);
 
 /// Asks all members at once for their status. `own` is the status of this node, and `wall` reads
 /// its wall clock. Takes at most about a second.
@@ -148,15 +148,13 @@ pub(crate) async fn collect(
     let node_id = status.node_id;
     let asked = status.members.iter().map(|member| async {
         if member.node_id == node_id {
-            return Ok((own.clone(), Some(0)));
+            return Ok((own.clone(), 0));
         }
         let before = wall();
         let request = StatusRequest::default();
         let answer = try_ask(peers, member.node_id, &member.rpc, request).await?;
         let after = wall();
-        // Older builds do not send their time, which is then 0.
-        let their_time = Some(answer.wall_time).filter(|wall_time| *wall_time != 0);
-        let ahead_ms = their_time.map(|time| (time - before.midpoint(after)) / 1_000);
+        let ahead_ms = (answer.wall_time - before.midpoint(after)) / 1_000;
         Ok::<Answer, ConnectionError>((answer, ahead_ms))
     });
     let answers = futures::future::join_all(asked).await;
@@ -276,7 +274,7 @@ fn fill_in(
     member.certificate_expires_in_s = answer.certificate_expires_in_s;
     member.certificate_refused = answer.certificate_refused;
     member.certificate_refusal = answer.certificate_refusal;
-    member.clock_ahead_ms = clock_ahead_ms;
+    member.clock_ahead_ms = Some(clock_ahead_ms);
     member.report = answer.report.unwrap_or_default();
 }
 

@@ -25,7 +25,6 @@ pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
 pub use self::steps::{Awaited, Counted, LeasedMessage, Notify, Signal, Spawn, StoreStep, Wait};
 pub use self::user_bytes::{CountBytes, UseBytes};
-use crate::Feature;
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
 use crate::message_limit::CountMessages;
 use crate::schema::{PayloadMode, RowOp};
@@ -34,8 +33,16 @@ use crate::schema::{PayloadMode, RowOp};
 /// highest version that all members support, and every node applies the entry by the rules of that
 /// version. Nodes of different builds therefore compute the same state during a rolling upgrade. A
 /// node that does not support an entry's version stops. CONTRIBUTING.md says how to change effects.
-/// [`Feature`] lists what each version adds.
+/// [`crate::Feature`] lists what each version adds.
 pub const APPLY_VERSION: u32 = 15;
+
+/// The version of apply of [`PREVIOUS_RELEASE`]. A node refuses peers with a lower one, and every
+/// new entry has at least this version, so plans need no check for features up to it. Apply still
+/// follows the lower versions of old entries.
+pub const APPLY_VERSION_MIN: u32 = 14;
+
+/// The oldest release from which a rolling upgrade can start.
+pub const PREVIOUS_RELEASE: &str = "27dd1a1a";
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]
@@ -97,20 +104,14 @@ pub struct Staged {
 }
 
 impl Envelope {
-    /// The lowest version of apply that supports all commands and expectations of this Envelope.
+    /// The lowest version of apply with which this Envelope can be proposed.
     pub fn apply_version(&self) -> u32 {
         let kinds = self
             .commands
             .iter()
             .filter_map(|command| command.kind.as_ref());
-        let commands = kinds.map(CommandKind::apply_version);
-        let expectations = self.expectations.iter().map(Expectation::apply_version);
-        let staged = self.staged.as_ref().map(|_| Feature::Staging.version());
-        commands
-            .chain(expectations)
-            .chain(staged)
-            .max()
-            .unwrap_or(1)
+        let versions = kinds.map(CommandKind::apply_version);
+        versions.fold(APPLY_VERSION_MIN, u32::max)
     }
 }
 
@@ -218,15 +219,6 @@ impl Expectation {
             count,
             end: end.into(),
             ..Expectation::of(start, ExpectationKind::RangeUnchanged)
-        }
-    }
-
-    /// The lowest version of apply that supports this expectation.
-    pub fn apply_version(&self) -> u32 {
-        match ExpectationKind::try_from(self.kind) {
-            Ok(ExpectationKind::RangeUnchanged) => Feature::ExpectedRanges.version(),
-            Ok(ExpectationKind::Value) => Feature::ExpectedValues.version(),
-            _ => 1,
         }
     }
 
@@ -428,42 +420,18 @@ impl CommandKind {
         changed.chain(messages.iter().map(|of| (&of.event, Some(&of.body[..]))))
     }
 
-    /// The lowest version of apply that supports this command. Each new command needs a new
-    /// version, and is not proposed until all members support it.
+    /// The lowest version of apply with which this command can be proposed. Each new command needs
+    /// a new version, and is not proposed until all members support it.
     pub fn apply_version(&self) -> u32 {
         use CommandKind::*;
-        let is_diff = |target: &RouteTarget| target.payload() == PayloadMode::Diff;
-        if self.events().any(|(event, _)| {
-            event.before.is_none()
-                && event.op() == RowOp::Update
-                && event.targets.iter().any(is_diff)
-        }) {
-            return Feature::DiffsWithoutOldRow.version();
-        }
         match self {
-            Spawn(_) => Feature::Children.version(),
-            Ack(ack) if ack.result.is_some() => Feature::Children.version(),
-            Wait(wait) if !wait.children.is_empty() => Feature::Children.version(),
-            Nack(nack) if nack.is_free || nack.rejects => Feature::Queues.version(),
-            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => {
-                Feature::Queues.version()
-            }
             Write(_) | Claim(_) | Ack(_) | Nack(_) | Extend(_) | Release(_) | Reset(_)
-            | ClearTopic(_) | RegisterNode(_) | Audit(_) | Retain(_) => 1,
-            CompareDigest(_) => Feature::Digests.version(),
-            UseGroup(_) | ExpireGroup(_) => Feature::IdleGroups.version(),
-            JobStep(_) => Feature::Jobs.version(),
-            Purge(_) => Feature::Purge.version(),
-            RequireVersion(required) => required
-                .apply_version
-                .max(Feature::RequiredVersions.version()),
-            AdvanceSequence(_) => Feature::Sequences.version(),
-            UseBytes(_) | CountBytes(_) => Feature::UserBytes.version(),
-            CatchUp(_) => Feature::SearchIndexes.version(),
-            CountMessages(_) => Feature::MessageLimits.version(),
-            Wait(wait) if !wait.others.is_empty() => Feature::SeveralWaits.version(),
-            StoreStep(step) if !step.note.is_empty() => Feature::StepNotes.version(),
-            StoreStep(_) | Wait(_) | Notify(_) => Feature::Steps.version(),
+            | ClearTopic(_) | RegisterNode(_) | Audit(_) | Retain(_) | CompareDigest(_)
+            | UseGroup(_) | ExpireGroup(_) | JobStep(_) | AdvanceSequence(_) | Publish(_)
+            | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) | Purge(_) | UseBytes(_)
+            | CountBytes(_) | CountMessages(_) | StoreStep(_) | Wait(_) | Notify(_) | Spawn(_)
+            | CatchUp(_) => APPLY_VERSION_MIN,
+            RequireVersion(required) => required.apply_version,
             Relay(_) => u32::MAX,
         }
     }

@@ -28,7 +28,7 @@ pub struct Job {
     /// Number of rows that were processed.
     pub rows_done: u64,
     /// While a backfill checks its rows, the key of the next one. The position in `state` stays at
-    /// the beginning meanwhile, because a leader of 5024a059 would send the rows from there on.
+    /// the beginning meanwhile, because the rows are sent from there on afterwards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_checked: Vec<u8>,
     /// The user who ran the statement.

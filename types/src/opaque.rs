@@ -32,8 +32,6 @@ pub struct Definition {
     /// Identifies the type in rows, keys and the definitions of tables. It must never change, and
     /// no other type can ever have it.
     pub number: u8,
-    /// The first version of apply whose builds know the type.
-    pub apply_version: u32,
     /// The name in SQL, in upper case.
     pub sql: &'static str,
     /// The name in PostgreSQL's error messages.

@@ -24,9 +24,9 @@ pub use self::policies::{Policy, Predicate, Subquery, column_mark, marked_column
 pub use self::routes::{PayloadMode, Route, RowOp};
 pub use self::triggers::{Trigger, TriggerFunction};
 use crate::Feature;
+use crate::command::APPLY_VERSION_MIN;
 use crate::enum_type::EnumType;
 use crate::ids::{ColumnId, JobId, LogIndex, NamespaceId, TableId, TopicId, WallTimeUs};
-use crate::row;
 use crate::temporary::{OnCommit, TemporarySession, is_temporary};
 use crate::user_type::Domain;
 use crate::value::DataType;
@@ -238,31 +238,6 @@ impl Column {
     pub fn is_enum_array(&self) -> bool {
         self.enum_type.is_some() && matches!(self.data_type, DataType::Array(_))
     }
-
-    /// Returns the first version of apply whose builds can read the type of the column, and the
-    /// value that old rows have in it.
-    fn apply_version(&self) -> u32 {
-        let missing = self.missing.as_deref().map(row::decode_field);
-        let of_missing = match missing {
-            Some(Ok((_, value))) => value.apply_version(),
-            _ => 1,
-        };
-        let of_domain = self
-            .domain
-            .as_ref()
-            .map_or(1, |_| Feature::Domains.version());
-        let of_type = self.data_type.apply_version().max(of_domain);
-        let of_type = match self.is_enum_array() {
-            true => of_type.max(Feature::EnumArrays.version()),
-            false => of_type,
-        };
-        let of_jsonb = if self.is_jsonb {
-            Feature::Jsonb.version()
-        } else {
-            1
-        };
-        of_type.max(of_missing).max(of_jsonb)
-    }
 }
 
 /// A CHECK constraint. Rows for which the condition is false cannot be written.
@@ -442,81 +417,9 @@ impl Table {
     /// The lowest version of apply whose builds follow the whole definition. Older builds would
     /// ignore a part of it. See [`crate::command::RequireVersion`].
     pub fn apply_version(&self) -> u32 {
-        let columns = self.columns.iter().map(Column::apply_version);
-        columns.fold(self.version_of_features(), u32::max)
-    }
-
-    /// Same as [`Table::apply_version`], but ignores the types and values of the columns.
-    fn version_of_features(&self) -> u32 {
-        let is_new = |column: &Column| {
-            column.second_digits.is_some()
-                || matches!(column.default, Some(DefaultExpr::Expression(_)))
-        };
-        if self.suspends_keys {
-            return Feature::SuspendedKeys.version();
-        }
-        if (self.routes.iter()).any(|route| route.tenant.is_some() || route.priority.is_some()) {
-            return Feature::Tenants.version();
-        }
-        if self.indexes.iter().any(|index| index.is_filled) {
-            return Feature::SearchIndexes.version();
-        }
-        if self.relayed {
-            return Feature::MemoryTables.version();
-        }
-        if !self.triggers.is_empty() {
-            return Feature::Triggers.version();
-        }
-        if self.row_security || !self.policies.is_empty() {
-            return Feature::Policies.version();
-        }
-        let needs_jsonb = |index: &Index| index.needs_jsonb_version(&self.columns);
-        if self.indexes.iter().any(needs_jsonb) {
-            return Feature::JsonbIndexes.version();
-        }
-        if self.view.iter().any(|view| view.check_option.is_some()) {
-            return Feature::CheckOptions.version();
-        }
-        if self.checks.iter().any(|check| check.depends_on_session) {
-            return Feature::SessionChecks.version();
-        }
-        let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
-        let has_new_values = |index: &Index| index.has_exact_extract || index.has_written_json;
-        if self.indexes.iter().any(has_new_values) {
-            return Feature::Jsonb.version();
-        }
-        let is_newest = |index: &Index| index.nulls_not_distinct || !index.has_entries();
-        if self.foreign_keys.iter().any(sets_some) || self.indexes.iter().any(is_newest) {
-            return Feature::NullOptions.version();
-        }
-        if self.indexes.iter().any(|index| index.has_interval) {
-            return Feature::Intervals.version();
-        }
-        if self.foreign_keys.iter().any(ForeignKey::has_options)
-            || self.checks.iter().any(|check| check.not_valid)
-            || self.indexes.iter().any(|index| index.deferrable)
-        {
-            return Feature::ConstraintOptions.version();
-        }
-        let is_new_index = |index: &Index| index.has_numeric;
-        if self.columns.iter().any(is_new) || self.indexes.iter().any(is_new_index) {
-            return Feature::EnumsAndArrays.version();
-        }
-        let has_uuid_v4 = |column: &Column| column.default == Some(DefaultExpr::UuidV4);
-        if self.columns.iter().any(has_uuid_v4) {
-            return Feature::RandomUuids.version();
-        }
-        let is_newer = |column: &Column| column.length.is_some() || column.generated.is_some();
-        let is_newer = self.columns.iter().any(is_newer)
-            || !self.checks.is_empty()
-            || !self.foreign_keys.is_empty()
-            || !self.referenced_by.is_empty()
-            || !self.has_primary_key()
-            || self.ttl_seconds.is_some()
-            || self.indexes.iter().any(|index| !index.is_plain());
-        match is_newer {
-            true => Feature::Constraints.version(),
-            false => 1,
+        match self.suspends_keys {
+            true => Feature::SuspendedKeys.version(),
+            false => APPLY_VERSION_MIN,
         }
     }
 
@@ -614,11 +517,11 @@ pub struct Topic {
     /// Tables with a route to this topic. The routes are in the records of the tables.
     pub sources: Vec<TableId>,
     /// Other tables whose messages the topic may still have, in ascending order: earlier sources,
-    /// and those of topics whose dead letters it got. Some may be dropped. Older builds ignore it.
+    /// and those of topics whose dead letters it got. Some may be dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_sources: Vec<TableId>,
     /// True if the topic has ever had a group with options or a source with DELIVER AT, or was a
-    /// dead-letter topic. Only then can it have the kinds of keys that older builds do not know.
+    /// dead-letter topic. Only then can it have the keys of queues.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_queue_keys: bool,
     /// True if the topic has ever had a limit on the messages of users. Only then can it have the
@@ -715,7 +618,7 @@ pub struct User {
     /// Tokens issued before this time are invalid, in seconds since 1970. It never decreases, and
     /// each change of the role increases it. New tokens get at least this time of issue.
     pub tokens_valid_from: i64,
-    /// The API keys. Only builds that support [`Feature::ApiKeys`] keep them.
+    /// The API keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub api_keys: Vec<crate::api_key::ApiKey>,
     /// Time of creation.

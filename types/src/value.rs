@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Feature;
 use crate::enum_type::EnumLabel;
-use crate::infinity;
 use crate::interval::Interval;
 use crate::limits::ARRAY_DIMENSIONS_MAX;
 use crate::numeric::{Digits, Numeric};
@@ -313,40 +311,6 @@ impl DataType {
         !matches!(self, DataType::Json | DataType::File | DataType::Array(_))
     }
 
-    /// Returns the first version of apply whose builds know the type.
-    pub fn apply_version(self) -> u32 {
-        match self {
-            DataType::Boolean
-            | DataType::SmallInt
-            | DataType::Int
-            | DataType::BigInt
-            | DataType::Float
-            | DataType::Double
-            | DataType::Decimal { .. }
-            | DataType::Text
-            | DataType::Timestamp
-            | DataType::DateTime
-            | DataType::Date
-            | DataType::Time
-            | DataType::Uuid
-            | DataType::Json
-            | DataType::Bytes
-            | DataType::File => 1,
-            DataType::Numeric(Some(digits)) if !digits.is_plain() => Feature::AnyScale.version(),
-            DataType::Enum | DataType::Numeric(_) => Feature::EnumsAndArrays.version(),
-            DataType::Interval => Feature::Intervals.version(),
-            DataType::Array(of) => {
-                let of_arrays = if of.dimensions() > 1 {
-                    Feature::Dimensions.version()
-                } else {
-                    Feature::EnumsAndArrays.version()
-                };
-                of.innermost().apply_version().max(of_arrays)
-            }
-            DataType::Opaque(of) => of.definition().apply_version,
-        }
-    }
-
     /// Finds a type by its SQL name or an alias, in upper case.
     pub fn by_name(name: &str) -> Option<DataType> {
         DataType::ALL.into_iter().find(|data_type| {
@@ -400,7 +364,8 @@ pub enum Value {
     },
     /// TEXT.
     Text(String),
-    /// TIMESTAMP: microseconds since 1970-01-01T00:00:00Z, or an infinite time ([`infinity`]).
+    /// TIMESTAMP: microseconds since 1970-01-01T00:00:00Z, or an infinite time
+    /// ([`crate::infinity`]).
     Timestamp(i64),
     /// DATETIME: microseconds since 1970-01-01T00:00:00Z, or an infinite time.
     DateTime(i64),
@@ -446,27 +411,6 @@ impl Value {
                 (Value::Array(a), Value::Array(b)) => Value::are_identical(a, b),
                 (a, b) => a == b,
             })
-    }
-
-    /// Returns the first version of apply whose builds can read the value, if they know its type.
-    pub fn apply_version(&self) -> u32 {
-        let is_infinite = match self {
-            Value::Timestamp(micros) | Value::DateTime(micros) => {
-                infinity::of_time(*micros).is_some()
-            }
-            Value::Date(days) => infinity::of_date(*days).is_some(),
-            Value::Numeric(number) => !number.is_finite(),
-            Value::Array(elements) => {
-                let versions = elements.iter().map(Value::apply_version);
-                return versions.max().unwrap_or(1);
-            }
-            _ => false,
-        };
-        if is_infinite {
-            Feature::Infinity.version()
-        } else {
-            1
-        }
     }
 
     /// Returns the memory that a value needs in addition to the `Value` itself, in bytes. Only

@@ -78,12 +78,6 @@ impl Client {
         }
     }
 
-    /// See [`service::sql::SqlService::carries_types`].
-    pub fn carries_types(&self) -> bool {
-        let edge = self.admission.node();
-        edge.is_some_and(|edge| edge.dispatcher.sql().carries_types())
-    }
-
     /// Admits a call of this client, see
     /// [`service::requests::admission::Admission::admit_in_session`].
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {

@@ -30,9 +30,7 @@ pub struct ResultRows {
     schema: Vec<Column>,
     rows: Option<VecDeque<Row>>,
     row_count: u64,
-    /// Message for people, from a statement that returns no rows.
-    message: Option<String>,
-    /// The tag. Members with an apply version below 11 send none.
+    /// The statement's tag, such as `COMMIT`.
     tag: Option<String>,
     /// What the statement has skipped or ignored.
     pub notices: Vec<Notice>,
@@ -171,7 +169,6 @@ impl TryFrom<EncodedResult> for ResultRows {
             schema,
             rows,
             row_count: result.row_count,
-            message: result.message,
             tag: result.tag,
             notices: notices.collect(),
             ..Rows::default().into()
@@ -185,7 +182,6 @@ impl From<Rows> for ResultRows {
             schema: result.columns.into_iter().map(Column::from).collect(),
             row_count: result.rows.len() as u64,
             rows: Some(result.rows.into_iter().map(Row::Values).collect()),
-            message: None,
             tag: None,
             notices: Vec::new(),
             is_binary: false,
@@ -205,12 +201,9 @@ impl ResultRows {
         })
     }
 
-    /// Returns true if this result of a COMMIT says that it has rolled back instead. It reads the
-    /// tag, because a leader of an earlier release does not send `rolled_back`. Those that send no
-    /// tag either have it in the place of the message.
+    /// Returns true if this result of a COMMIT says that it has rolled back instead.
     pub fn is_rollback(&self) -> bool {
-        let tag = self.tag.as_ref().or(self.message.as_ref());
-        tag.is_some_and(|tag| tag == "ROLLBACK")
+        self.tag.as_deref() == Some("ROLLBACK")
     }
 
     /// Returns the first column of a result whose only column contains texts.
@@ -242,7 +235,6 @@ impl ResultRows {
             schema: self.schema.clone(),
             row_count: rows.len() as u64,
             rows: Some(rows),
-            message: None,
             tag: None,
             notices: Vec::new(),
             is_binary: self.is_binary,
@@ -493,8 +485,6 @@ mod tests {
         for (fields, expected) in [
             (r#""tag":"ROLLBACK","message":"Undone""#, true),
             (r#""tag":"COMMIT","message":"ROLLBACK""#, false),
-            (r#""message":"ROLLBACK""#, true),
-            (r#""message":"COMMIT""#, false),
         ] {
             let json = format!(r#"{{"row_count":0,{fields}}}"#);
             assert_eq!(result(&json).is_rollback(), expected, "{fields}");

@@ -33,7 +33,6 @@ use service::sql::{
     BeginLoad, BeginTransaction, BoundStatement, Describe, DescribeRequest, Described, LoadRequest,
 };
 use sql::names::QualifiedName;
-use sql::parse::with_casts;
 use sql::statement::{Isolation, SessionStatement, TransactionModes};
 use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
@@ -46,7 +45,7 @@ use super::calls::{Client, answer, call, sql_call};
 use super::cancel::Cancel;
 use super::errors;
 use super::listen::Listeners;
-use super::long_texts::{self, StatementText};
+use super::long_texts::StatementText;
 use super::memory::Memory;
 use super::results::{Outcome, ResultRows, outcome};
 use super::session_state::SessionState;
@@ -343,17 +342,12 @@ impl Session {
         text: &str,
         params: &ChosenTypes,
     ) -> Result<Described> {
-        let mut request = DescribeRequest {
+        let request = DescribeRequest {
             sql: text.to_owned(),
             params: params.values.clone(),
             declared: params.declared.clone(),
             namespace: Some(state.chosen.namespace().to_owned()),
         };
-        if !request.declared.is_empty() && !self.client.carries_types() {
-            let declared = std::mem::take(&mut request.declared);
-            let typed = move |text: &str| with_casts(text, |at| declared.get(&at));
-            request.sql = long_texts::read(&self.client, text, typed).await?;
-        }
         let call = call(Describe::OPERATION, &request)?;
         let deadline = state.chosen.timeouts.deadline(DEADLINE_DEFAULT_MS);
         let described = self.ask(state, call, deadline.ms).await;
@@ -674,21 +668,6 @@ impl Session {
             ..BoundStatement::default()
         };
         copies::send(state, sent, &mut statement);
-        if statement
-            .params
-            .iter()
-            .any(|param| param.declared.is_some())
-            && !self.client.carries_types()
-        {
-            let declared = statement
-                .params
-                .iter_mut()
-                .map(|param| param.declared.take());
-            let declared: Vec<_> = declared.collect();
-            let typed = move |text: &str| with_casts(text, |at| declared.get(at)?.as_ref());
-            statement.text = long_texts::read(&self.client, sent.text, typed).await?;
-            statement.parsed = None;
-        }
         let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());
         let result = self.request_within(state, statement, deadline.ms, deadline.extension_ms);
         let result = result.await;

@@ -1,10 +1,8 @@
 //! Runs nodes in one process. Each has its own runtime, which a test can end as a crash would, and
 //! they talk over loopback.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,10 +12,6 @@ use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::Status;
-use tonic::body::Body;
-use tonic::codegen::{BoxFuture, Service, http};
-use tonic::server::NamedService;
 use tonic::transport::server::TcpIncoming;
 use types::command::{
     APPLY_VERSION, Change, CommandKind, Envelope, Expectation, RegisterNode, Write,
@@ -26,7 +20,7 @@ use types::ids::{NodeId, Version};
 use types::outcome::Outcome;
 
 use crate::join::{JoinOptions, Joined, join};
-use crate::rpc::{self, path};
+use crate::rpc;
 use crate::type_config::Member;
 use crate::{Disk, Invitation, Options, ProposeError, Proposed, Raft, RpcService, Secret};
 
@@ -131,45 +125,8 @@ fn new_runtime() -> Runtime {
         .unwrap()
 }
 
-/// The service of a node whose build may be older and lack a call.
-#[derive(Clone)]
-struct VersionedService {
-    service: RpcService,
-    is_older: bool,
-}
-
-impl NamedService for VersionedService {
-    const NAME: &'static str = RpcService::NAME;
-}
-
-impl Service<http::Request<Body>> for VersionedService {
-    type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if self.is_older && request.uri().path() == path::CONFIRM {
-            return Box::pin(async { Ok(Status::unimplemented("unknown call").into_http()) });
-        }
-        Service::call(&mut self.service, request)
-    }
-}
-
 /// Serves `service` on `port`, or on a free port if that is 0.
-async fn serve(
-    runtime: &Runtime,
-    service: RpcService,
-    port: u16,
-    apply_version: u32,
-) -> SocketAddr {
-    let service = VersionedService {
-        service,
-        is_older: apply_version < APPLY_VERSION,
-    };
+async fn serve(runtime: &Runtime, service: RpcService, port: u16) -> SocketAddr {
     let listen = async move {
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -196,7 +153,7 @@ impl Node {
         apply_version: u32,
     ) -> Node {
         let service = RpcService::new(secret());
-        let address = serve(&runtime, service.clone(), port, apply_version).await;
+        let address = serve(&runtime, service.clone(), port).await;
         let (disk, measured) = watch::channel(Disk::UNKNOWN);
         let mut options = options(id, address, dir.path(), &runtime);
         options.disk = measured;
@@ -217,12 +174,18 @@ impl Node {
         Node::first_as(APPLY_VERSION).await
     }
 
-    /// Like `first`, with a build that has this version of apply.
-    pub(super) async fn first_as(apply_version: u32) -> Node {
+    /// Starts the first node of a new cluster, and waits until it is ready to plan.
+    pub(super) async fn founded(apply_version: u32) -> Node {
         let dir = tempfile::tempdir().unwrap();
         let node = Node::start_as(1, dir, 0, new_runtime(), apply_version).await;
         node.raft.initialize().await.unwrap();
         node.wait_ready().await;
+        node
+    }
+
+    /// Like `first`, with a build that has this version of apply.
+    pub(super) async fn first_as(apply_version: u32) -> Node {
+        let node = Node::founded(apply_version).await;
         // Other nodes can join only after the first one has registered its own id.
         let register = RegisterNode {
             nonce: vec![0xf0; 16].into(),
@@ -241,7 +204,7 @@ impl Node {
     pub(super) async fn joined(seed: &Node) -> Node {
         let runtime = new_runtime();
         let service = RpcService::new(secret());
-        let address = serve(&runtime, service.clone(), 0, APPLY_VERSION).await;
+        let address = serve(&runtime, service.clone(), 0).await;
         let nonce: [u8; 16] = rand::random();
         let joined = ask_to_join(seed, address, nonce, &runtime).await.unwrap();
         let node = Node::join_with(joined, service, address, runtime).await;
@@ -253,7 +216,7 @@ impl Node {
     pub(super) async fn waiting() -> Waiting {
         let runtime = new_runtime();
         let service = RpcService::new(secret());
-        let address = serve(&runtime, service.clone(), 0, APPLY_VERSION).await;
+        let address = serve(&runtime, service.clone(), 0).await;
         let invitations = service.wait_to_join(&address.to_string());
         Waiting {
             address,

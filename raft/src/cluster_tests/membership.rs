@@ -2,7 +2,7 @@
 
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
-use types::command::APPLY_VERSION;
+use types::command::{APPLY_VERSION, APPLY_VERSION_MIN};
 
 use super::harness::{
     Node, TEST_TIMEOUT, ask_to_join, ask_to_join_as, in_time, member, secret, three,
@@ -61,6 +61,15 @@ async fn a_node_with_a_build_too_old_for_the_cluster_cannot_join() {
             "{why}"
         );
     }
+    let older = Member {
+        apply_version: APPLY_VERSION_MIN - 1,
+        ..old.clone()
+    };
+    let refused = ask_to_join_as(&second, older, nonce, &runtime).await;
+    assert!(
+        matches!(&refused, Err(JoinError::Refused(why)) if why.contains("Stop all nodes")),
+        "{refused:?}"
+    );
     // The refused requests have not used up a node id.
     let new = member(old.rpc.parse().unwrap());
     let joined = ask_to_join_as(&first, new, nonce, &runtime).await.unwrap();

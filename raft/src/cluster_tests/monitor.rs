@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storage::keys::rows;
-use types::command::{Change, CommandKind, CompareDigest, Envelope, Write};
+use types::command::{APPLY_VERSION, Change, CommandKind, Envelope, RequireVersion, Write};
 use types::limits::DIGEST_MARK_ENTRIES;
 
 use super::harness::{Node, in_time, is_applied, options, three};
@@ -214,25 +214,30 @@ async fn a_node_that_fails_to_free_space_stops_without_another_write() {
 async fn a_new_command_is_refused_while_a_member_has_an_older_build() {
     let first = Node::first().await;
     let second = Node::joined(&first).await;
-    let compare = async || {
-        let compare = CompareDigest::default();
+    let propose = async || {
+        let required = RequireVersion {
+            apply_version: APPLY_VERSION,
+        };
         let envelope = Envelope {
             term: first.raft.leadership().term,
-            commands: vec![CommandKind::CompareDigest(compare).into()],
+            commands: vec![CommandKind::RequireVersion(required).into()],
             ..Envelope::default()
         };
         in_time(first.raft.propose(envelope)).await
     };
-    assert!(is_applied(&compare().await.unwrap()));
+    assert!(is_applied(&propose().await.unwrap()));
 
     // The second node restarts with an older build and announces it.
-    let second = Node::restarted_as(second.stop().await, 1).await;
-    let refused = ProposeError::NotAllCanApply { needs: 2, have: 1 };
-    until(async || (compare().await.as_ref() == Err(&refused)).then_some(())).await;
+    let second = Node::restarted_as(second.stop().await, APPLY_VERSION - 1).await;
+    let refused = ProposeError::NotAllCanApply {
+        needs: APPLY_VERSION,
+        have: APPLY_VERSION - 1,
+    };
+    until(async || (propose().await.as_ref() == Err(&refused)).then_some(())).await;
     let index = first.set("key", "value").await.unwrap().index;
     in_time(second.raft.wait_applied(index)).await.unwrap();
 
-    let _second = Node::restarted_as(second.stop().await, 2).await;
-    let accepted = async || compare().await.ok();
+    let _second = Node::restarted_as(second.stop().await, APPLY_VERSION).await;
+    let accepted = async || propose().await.ok();
     assert!(is_applied(&until(accepted).await));
 }

@@ -8,7 +8,7 @@ use crate::Secret;
 use crate::join::{JoinError, JoinOptions, hello, join};
 use crate::network::peers::{Lane, Peers};
 use crate::rpc::auth::Identity;
-use crate::rpc::messages::{ReadIndexRequest, ReadIndexResponse, StatusRequest, StatusResponse};
+use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::rpc::path;
 
 async fn status_as(node: &Node, identity: Identity, target: u64) -> Result<u64, Code> {
@@ -98,17 +98,17 @@ async fn the_first_call_to_a_restarted_node_succeeds() {
         .peer(1, &node.address.to_string(), Lane::Requests)
         .unwrap();
     let ask = || async {
-        let answer: Result<ReadIndexResponse, _> = peer
-            .unary(path::READ_INDEX, ReadIndexRequest {}, TEST_TIMEOUT)
+        let answer: Result<StatusResponse, _> = peer
+            .unary(path::STATUS, StatusRequest::default(), TEST_TIMEOUT)
             .await;
         answer
     };
-    assert!(ask().await.unwrap().index > 0);
+    assert!(ask().await.unwrap().applied > 0);
     let (id, address, dir) = node.kill();
     // The code is not checked. It depends on whether the call is sent before the client has noticed
     // that its connection is closed.
     ask().await.unwrap_err();
     let node = Node::restarted(id, address, dir).await;
     node.wait_ready().await;
-    assert!(ask().await.unwrap().index > 0);
+    assert!(ask().await.unwrap().applied > 0);
 }

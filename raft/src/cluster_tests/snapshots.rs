@@ -92,7 +92,6 @@ fn stalled_transfer(
     let head = SnapshotPart::Head(SnapshotHead {
         vote: Some(VoteRecord::from(&vote)),
         manifest: snapshot.manifest().encode().into(),
-        files_there: 0,
         present: Vec::new(),
     });
     let chunk = |file: usize| {

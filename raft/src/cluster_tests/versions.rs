@@ -1,13 +1,13 @@
 //! Tests of a rolling upgrade, with members of different apply versions. All run the same build,
-//! but some announce an older version and refuse the newest call. The tests check the version in
-//! the log entries, that all states stay equal, and that all nodes serve reads.
+//! but some announce an older version. The tests check the version in the log entries, and that all
+//! states stay equal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use types::command::{APPLY_VERSION, Idempotency};
+use types::command::{APPLY_VERSION, APPLY_VERSION_MIN, Idempotency};
 
-use super::harness::{Node, TEST_TIMEOUT, in_time, put};
+use super::harness::{Node, in_time, put};
 use crate::Raft;
 
 /// Number of writes between two steps of the upgrade.
@@ -95,26 +95,14 @@ async fn entries_have_the_oldest_members_apply_version_which_never_decreases() {
     assert_eq!(load(&[&first, &second, &third]).await, APPLY_VERSION);
 }
 
-/// Reads at each node, after a write at the leader.
-async fn read_everywhere(leader: &Node, nodes: [&Node; 3]) {
-    for node in nodes {
-        let written = leader.set("key", "value").await.unwrap().index;
-        let index = node.raft.read_index(TEST_TIMEOUT).await.unwrap();
-        assert!(index >= written, "{index} < {written}");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_serve_reads_during_an_upgrade() {
-    let old = APPLY_VERSION - 1;
-    let first = Node::first_as(old).await;
-    let second = Node::joined(&first).await;
-    let third = Node::joined(&first).await;
-    read_everywhere(&first, [&first, &second, &third]).await;
+async fn a_leader_plans_on_the_lowest_version_although_a_member_is_recorded_below_it() {
+    let first = Node::first_as(APPLY_VERSION_MIN - 1).await;
+    assert_eq!(first.raft.common_apply_version(), Some(APPLY_VERSION_MIN));
+    assert_eq!(load(&[&first]).await, APPLY_VERSION_MIN);
 
-    // Now only the leader has the newer version.
-    let second = Node::restarted_as(second.stop().await, old).await;
-    in_time(first.raft.transfer_leader(3)).await.unwrap();
-    third.wait_ready().await;
-    read_everywhere(&third, [&first, &second, &third]).await;
+    // A new state has version 0, and nothing but the leader's own entry can have raised it.
+    let fresh = Node::founded(APPLY_VERSION_MIN - 1).await;
+    let applied = fresh.raft.replica().store.applied();
+    assert_eq!(applied.apply_version, APPLY_VERSION_MIN);
 }

@@ -13,9 +13,7 @@ pub(super) async fn record(survey: &Survey, changes: &MembershipChanges) {
             continue;
         };
         let (version, apply_version) = (&answer.version, answer.apply_version);
-        let same = known.version == *version && known.apply_version == apply_version;
-        // Builds that report version 0 do not know about versions of apply.
-        if apply_version == 0 || same {
+        if known.version == *version && known.apply_version == apply_version {
             continue;
         }
         let recorded = changes.set_build(*node_id, version, apply_version).await;

@@ -7,6 +7,7 @@ use types::ids::NodeId;
 
 use crate::report::{ConnectionError, one_line};
 use crate::rpc::auth::NotProven;
+use crate::rpc::versions;
 
 /// The last error of each node that has not responded since.
 #[derive(Default)]
@@ -71,7 +72,8 @@ fn rejection(error: &str) -> Option<String> {
     if error.contains("frame with invalid size") {
         return Some(format!("it seems to use TLS, unlike this node: {error}"));
     }
-    (is_tls_failure(error) || error == NotProven.to_string()).then(|| error.to_owned())
+    let is_refused = error == NotProven.to_string() || versions::is_refusal(error);
+    (is_refused || is_tls_failure(error)).then(|| error.to_owned())
 }
 
 /// Returns true for the message of a rustls error: one side does not trust the other, or does not

@@ -20,7 +20,8 @@ use types::limits::RPC_MESSAGE_MAX_BYTES;
 use super::addresses::Addresses;
 use super::failures::{Failures, is_tls_failure};
 use crate::rpc::auth::{HandshakeRequest, HandshakeResponse, Identity, SESSION_KEY};
-use crate::rpc::path;
+use crate::rpc::messages::{StatusRequest, StatusResponse};
+use crate::rpc::{path, versions};
 use crate::tls::Tls;
 use crate::type_config::LogId;
 
@@ -96,6 +97,8 @@ struct SessionSlot {
     handshake: tokio::sync::Mutex<()>,
     /// True if a TLS failure was logged since the last successful handshake.
     warned: AtomicBool,
+    /// True if the node was refused for its release since the last session, and that was logged.
+    is_too_old: AtomicBool,
 }
 
 /// Another node at one address. Cheap to create and to clone. It connects at the first call.
@@ -252,6 +255,11 @@ impl Peer {
         self.target
     }
 
+    /// Makes a handshake, unless there is a session. Fails if the node's release is too old.
+    pub(crate) async fn connect(&self) -> Result<(), Status> {
+        self.session().await.map(drop)
+    }
+
     /// Sends a request and returns the response, within `timeout`. Repeats the handshake if the
     /// node has restarted meanwhile.
     pub async fn unary<Q, A>(
@@ -396,12 +404,54 @@ impl Peer {
             .map_err(|status| self.with_cause(status))?
             .into_inner();
         self.session.warned.store(false, Ordering::Relaxed);
+        let apply_version = response.apply_version;
         let value = identity.session(request, response).map_err(|error| {
             tracing::warn!(target_node = self.target, %error, "handshake failed");
             Status::failed_precondition(error.to_string())
         })?;
+        // A session with any node at an address serves only joins and announcements.
+        if self.target != 0 {
+            self.check_release(apply_version, &value).await?;
+        }
         *lock(&self.session.value) = Some(value.clone());
         Ok(value)
+    }
+
+    /// Refuses a node whose release is too old. `named` is the version of apply in its handshake.
+    /// The result holds as long as the session, which ends with the node's process.
+    async fn check_release(&self, named: u32, session: &BinaryMetadataValue) -> Result<(), Status> {
+        let apply_version = match named {
+            0 => self.status_in(session).await?.apply_version,
+            named => named,
+        };
+        let checked = versions::check(&format!("node {}", self.target), apply_version);
+        let is_too_old = &self.session.is_too_old;
+        let is_logged = is_too_old.swap(checked.is_err(), Ordering::Relaxed);
+        checked.map_err(|refusal| {
+            if !is_logged {
+                versions::log_refusal(&refusal);
+            }
+            Status::failed_precondition(refusal)
+        })
+    }
+
+    /// Asks for the node's status, in a session that other calls cannot use yet.
+    async fn status_in(&self, session: &BinaryMetadataValue) -> Result<StatusResponse, Status> {
+        let mut request = Request::new(StatusRequest::default());
+        request
+            .metadata_mut()
+            .insert_bin(SESSION_KEY, session.clone());
+        let ask = async {
+            let mut grpc = self.grpc().await?;
+            let codec = ProstCodec::<StatusRequest, StatusResponse>::default();
+            grpc.unary(request, PathAndQuery::from_static(path::STATUS), codec)
+                .await
+        };
+        let answer = tokio::time::timeout(HANDSHAKE_TIMEOUT, ask).await;
+        let answer = answer.unwrap_or_else(|_| Err(timed_out(HANDSHAKE_TIMEOUT)));
+        answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| self.with_cause(status))
     }
 
     /// Adds the cause of a connection failure, which tonic leaves out of the message.

@@ -74,7 +74,6 @@ pub(super) async fn send(
     let head = SnapshotHead {
         vote: Some(VoteRecord::from(&vote)),
         manifest,
-        files_there: has.files,
         present: has.present,
     };
     let (chunks, queue) = mpsc::channel(CHUNK_QUEUE_MAX);
@@ -173,7 +172,7 @@ where
     }
 }
 
-/// Asks the follower for its progress. None if it does not answer, or has an older build.
+/// Asks the follower for its progress. None if it does not answer.
 async fn progress_of(peer: &Peer) -> Option<SnapshotProgress> {
     let asked = peer.unary(path::STATUS, StatusRequest::default(), STATUS_TIMEOUT);
     let status: StatusResponse = asked.await.ok()?;

@@ -34,6 +34,7 @@ use prost::Message;
 use sha2::Sha256;
 use tonic::Status;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
+use types::command::APPLY_VERSION;
 use types::ids::NodeId;
 
 use crate::options::Secret;
@@ -68,6 +69,9 @@ pub struct HandshakeRequest {
     /// Random bytes of the caller.
     #[prost(bytes = "bytes", tag = "4")]
     pub caller_nonce: Bytes,
+    /// The highest version of apply that the caller supports. 0 up to release 27dd1a1a.
+    #[prost(uint32, tag = "5")]
+    pub apply_version: u32,
 }
 
 /// The response to [`HandshakeRequest`].
@@ -82,6 +86,9 @@ pub struct HandshakeResponse {
     /// Proves that the called node knows the secret.
     #[prost(bytes = "bytes", tag = "3")]
     pub proof: Bytes,
+    /// The highest version of apply that the called node supports. 0 up to release 27dd1a1a.
+    #[prost(uint32, tag = "4")]
+    pub apply_version: u32,
 }
 
 /// The session that every call carries in its metadata.
@@ -121,6 +128,7 @@ impl Identity {
             from: self.node_id,
             to,
             caller_nonce: nonce(),
+            apply_version: APPLY_VERSION,
         }
     }
 
@@ -146,7 +154,11 @@ impl Identity {
             &response.called_nonce,
         );
         let session = Session {
-            request,
+            // Only the handshake checks the version, and the proofs do not cover it.
+            request: HandshakeRequest {
+                apply_version: 0,
+                ..request
+            },
             called_nonce: response.called_nonce,
             ticket: response.ticket,
             proof: Bytes::copy_from_slice(&caller.finalize().into_bytes()),
@@ -230,6 +242,7 @@ impl Authenticator {
             proof: Bytes::copy_from_slice(&proof.finalize().into_bytes()),
             ticket: Bytes::copy_from_slice(&ticket.finalize().into_bytes()),
             called_nonce,
+            apply_version: APPLY_VERSION,
         })
     }
 

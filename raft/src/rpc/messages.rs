@@ -149,19 +149,6 @@ pub struct TransferResponse {
     pub actual_last: Option<LogIdRecord>,
 }
 
-/// A request for a read index, to the leader.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct ReadIndexRequest {}
-
-/// The response to [`ReadIndexRequest`].
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct ReadIndexResponse {
-    /// Index of the entry up to which a reader must have applied the log. 0 if the called node does
-    /// not lead.
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-}
-
 /// Asks a node for its vote, on a stream that stays open. See `confirmation.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct ConfirmRequest {}
@@ -230,7 +217,7 @@ pub struct StatusResponse {
     /// True if the node was told not to lead.
     #[prost(bool, tag = "9")]
     pub draining: bool,
-    /// The machine's wall clock, in µs since 1970. 0 from older builds.
+    /// The machine's wall clock, in µs since 1970.
     #[prost(int64, tag = "10")]
     pub wall_time: i64,
     /// Free bytes on the file system of the data directory, if known.
@@ -243,7 +230,7 @@ pub struct StatusResponse {
     /// digest.
     #[prost(fixed64, optional, tag = "22")]
     pub digest: Option<u64>,
-    /// Highest version of apply that the build supports. 0 from older builds.
+    /// Highest version of apply that the build supports.
     #[prost(uint32, tag = "23")]
     pub apply_version: u32,
     /// The disk counts as full when fewer bytes than this are free. None if not known.
@@ -262,22 +249,22 @@ pub struct StatusResponse {
     /// nodes that store no files.
     #[prost(uint64, optional, tag = "28")]
     pub files_complete_at: Option<u64>,
-    /// The node's report for operators. None from older builds.
+    /// The node's report for operators.
     #[prost(message, optional, tag = "29")]
     pub report: Option<crate::report::Report>,
-    /// True if the node leads and a quorum has answered it recently. None from older builds.
+    /// True if the node leads and a quorum has answered it recently.
     #[prost(bool, optional, tag = "30")]
     pub leads_quorum: Option<bool>,
     /// The nodes that run, but with which this node's connections are rejected.
     #[prost(message, repeated, tag = "31")]
     pub rejections: Vec<crate::report::ConnectionError>,
-    /// The reason for `certificate_refused`. None from older builds.
+    /// The reason for `certificate_refused`.
     #[prost(string, optional, tag = "32")]
     pub certificate_refusal: Option<String>,
-    /// Index of the last entry that was purged from the node's log. 0 from older builds.
+    /// Index of the last entry that was purged from the node's log.
     #[prost(uint64, tag = "33")]
     pub purged_index: u64,
-    /// The snapshot that the node is receiving, if any. None from older builds.
+    /// The snapshot that the node is receiving, if any.
     #[prost(message, optional, tag = "34")]
     pub snapshot_transfer: Option<crate::snapshot::SnapshotProgress>,
 }
@@ -423,13 +410,10 @@ pub struct SnapshotOffer {
     pub manifest: Bytes,
 }
 
-/// The response to [`SnapshotOffer`].
+/// The response to [`SnapshotOffer`]. Tag 1 must stay unused, because 27dd1a1a reads it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SnapshotOfferResponse {
-    /// Number of the manifest's first files that are complete and have the right checksums.
-    #[prost(uint32, tag = "1")]
-    pub files: u32,
-    /// For each file of the manifest, true if the follower has it. Empty from older builds.
+    /// For each file of the manifest, true if the follower has it.
     #[prost(bool, repeated, tag = "2")]
     pub present: Vec<bool>,
 }
@@ -453,7 +437,7 @@ pub enum SnapshotPart {
     Chunk(SnapshotChunk),
 }
 
-/// Describes a snapshot that is sent.
+/// Describes a snapshot that is sent. Tag 3 must stay unused, because 27dd1a1a reads it.
 #[derive(Clone, PartialEq, Message)]
 pub struct SnapshotHead {
     /// The leader's vote.
@@ -462,10 +446,7 @@ pub struct SnapshotHead {
     /// The encoded [`crate::snapshot::Manifest`].
     #[prost(bytes = "bytes", tag = "2")]
     pub manifest: Bytes,
-    /// Number of the manifest's first files that are not sent, because the follower has them.
-    #[prost(uint32, tag = "3")]
-    pub files_there: u32,
-    /// For each file of the manifest, true if it is not sent. Empty if either build is older.
+    /// For each file of the manifest, true if it is not sent.
     #[prost(bool, repeated, tag = "4")]
     pub present: Vec<bool>,
 }
@@ -473,7 +454,7 @@ pub struct SnapshotHead {
 impl SnapshotHead {
     /// Returns true if the file with this index in the manifest is not sent.
     pub fn skips(&self, file: usize) -> bool {
-        file < self.files_there as usize || self.present.get(file) == Some(&true)
+        self.present.get(file) == Some(&true)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - [`messages`] defines the requests and responses, and [`path`] the names of the calls.
 //! - [`auth`] authenticates callers.
+//! - [`versions`] refuses nodes of releases that are too old.
 //! - [`convert`] converts between messages and openraft's types.
 //! - [`reread`] decodes arbitrary bytes, for fuzzing.
 //!
@@ -9,6 +10,7 @@
 
 pub mod auth;
 pub mod messages;
+pub mod versions;
 
 pub(crate) mod convert;
 
@@ -94,9 +96,6 @@ pub mod path {
     pub const SNAPSHOT: &str = "/duet.raft.v1.Raft/Snapshot";
     /// A stream of questions for the vote of a node and, if it leads, for its read index.
     pub const CONFIRM: &str = "/duet.raft.v1.Raft/Confirm";
-    /// Asks the leader for a read index that a quorum has confirmed. Nodes with versions that do
-    /// not know [`CONFIRM`] use it.
-    pub const READ_INDEX: &str = "/duet.raft.v1.Raft/ReadIndex";
     /// Asks a node for its status.
     pub const STATUS: &str = "/duet.raft.v1.Raft/Status";
 }

@@ -5,6 +5,7 @@
 //! caller is not authenticated yet.
 
 mod append;
+mod callers;
 mod snapshot;
 
 use std::convert::Infallible;
@@ -30,11 +31,11 @@ use crate::announce::answer_announcement;
 use crate::handle::Raft;
 use crate::options::Secret;
 use crate::replica::Replica;
-use crate::rpc::auth::{Authenticator, HANDSHAKE_MAX_BYTES, HandshakeRequest};
+use crate::rpc::auth::{Authenticator, HANDSHAKE_MAX_BYTES, HandshakeRequest, HandshakeResponse};
 use crate::rpc::messages::{
     self, AnnounceRequest, AnnounceResponse, ConfirmRequest, FarewellRequest, FarewellResponse,
-    HelloRequest, HelloResponse, InviteRequest, InviteResponse, JoinRequest, ReadIndexRequest,
-    ReadIndexResponse, StatusRequest, TransferRequest, TransferResponse,
+    HelloRequest, HelloResponse, InviteRequest, InviteResponse, JoinRequest, StatusRequest,
+    TransferRequest, TransferResponse,
 };
 use crate::rpc::{convert, path};
 
@@ -111,6 +112,16 @@ impl RpcService {
         self.replica.get().ok_or_else(not_joined)
     }
 
+    async fn handshake(
+        self,
+        request: Request<HandshakeRequest>,
+    ) -> Result<HandshakeResponse, Status> {
+        let request = request.into_inner();
+        let response = self.authenticator.handshake(&request)?;
+        callers::check_release(self.started().map(Arc::as_ref), &request).await?;
+        Ok(response)
+    }
+
     async fn hello(self, request: Request<HelloRequest>) -> Result<HelloResponse, Status> {
         self.authenticator.check(request.metadata())?;
         let (cluster_id, node_id) = self.authenticator.identity().unwrap_or_default();
@@ -182,16 +193,6 @@ impl RpcService {
         Ok(answer.into())
     }
 
-    async fn read_index(
-        self,
-        request: Request<ReadIndexRequest>,
-    ) -> Result<ReadIndexResponse, Status> {
-        let replica = self.for_member(request.metadata())?;
-        Ok(ReadIndexResponse {
-            index: replica.read_index_as_leader().await.unwrap_or(0),
-        })
-    }
-
     async fn status(
         self,
         request: Request<StatusRequest>,
@@ -212,10 +213,7 @@ impl RpcService {
         let name = request.uri().path().to_owned();
         match name.as_str() {
             path::HANDSHAKE => {
-                let authenticator = self.authenticator;
-                let handshake = |request: Request<HandshakeRequest>| async move {
-                    authenticator.handshake(request.get_ref())
-                };
+                let handshake = |request| self.handshake(request);
                 unary_limited(HANDSHAKE_MAX_BYTES, request, handshake).await
             }
             path::HELLO => unary(request, |request| self.hello(request)).await,
@@ -225,7 +223,6 @@ impl RpcService {
             path::JOIN => unary(request, |request| self.join(request)).await,
             path::VOTE => unary(request, |request| self.vote(request)).await,
             path::TRANSFER => unary(request, |request| self.transfer(request)).await,
-            path::READ_INDEX => unary(request, |request| self.read_index(request)).await,
             path::STATUS => unary(request, |request| self.status(request)).await,
             path::SNAPSHOT_OFFER => unary(request, |request| self.snapshot_offer(request)).await,
             path::APPEND => self.append(request).await,

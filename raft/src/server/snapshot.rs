@@ -34,11 +34,7 @@ pub(super) async fn answer_offer(
         .await
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(status)?;
-    let files = present.iter().take_while(|present| **present).count();
-    Ok(SnapshotOfferResponse {
-        files: u32::try_from(files).unwrap_or(u32::MAX),
-        present,
-    })
+    Ok(SnapshotOfferResponse { present })
 }
 
 /// Writes the chunks as they arrive, and installs the snapshot once it is complete.

@@ -182,7 +182,7 @@ impl Incoming {
         let checked = self.lock(attempt)?;
         for file in &mut manifest.files {
             let changed = || SnapshotError::Changed(self.path.join(&file.name));
-            // This adds the hashes that an older leader does not send.
+            // This adds the hashes that a snapshot of an earlier release lacks.
             *file = checked
                 .get(&self.path, &file.name)
                 .ok_or_else(changed)?

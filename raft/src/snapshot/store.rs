@@ -18,7 +18,7 @@ use crate::type_config::SnapshotMeta;
 
 /// Prefix of the names of unfinished directories.
 const UNFINISHED: &str = "new-";
-/// The directory of received files. Its prefix makes older builds remove it.
+/// The directory of received files.
 const INCOMING: &str = "new-incoming";
 
 /// The directory that holds all snapshots.

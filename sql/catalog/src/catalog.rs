@@ -382,7 +382,6 @@ pub fn group_options(
     topic: &Topic,
     group: &str,
 ) -> storage::Result<Option<Found<GroupOptions>>> {
-    // A read can become an expectation, and older members do not know this kind of key.
     if !topic.has_queue_keys {
         return Ok(None);
     }

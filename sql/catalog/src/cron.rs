@@ -18,7 +18,6 @@ pub fn schedule(
     topic: &Topic,
     name: &str,
 ) -> storage::Result<Option<Found<Schedule>>> {
-    // A read can become an expectation, and older members do not know this kind of key.
     if !topic.has_schedules {
         return Ok(None);
     }

@@ -9,7 +9,7 @@ use sql_syntax::statement::ChangeAllowList;
 use storage::keys::meta;
 use types::command::Expectation;
 use types::schema::Role;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use crate::limits::ALLOWED_STATEMENTS_MAX;
 use crate::plan::context::Context;
@@ -63,7 +63,6 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeAllowList) -> Result<
             )
         }
     };
-    draft.require(Feature::AllowList);
     draft.put(meta::user_statements(), mode.name().into());
     draft.audit_object(&context.session, change.kind(), target, details);
     Ok(draft.into_plan(Answer::done(message))?)

@@ -11,8 +11,8 @@ use sql_catalog::session::Session;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{KeyRange, Read, search};
 use types::command::{
-    Audit, AuditSection, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation,
-    JobStep, RequireVersion, Write,
+    APPLY_VERSION_MIN, Audit, AuditSection, BuiltEntry, Change, Command, CommandKind, DeleteRange,
+    Expectation, JobStep, RequireVersion, Write,
 };
 use types::copies::Copied;
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
@@ -20,7 +20,6 @@ use types::job::Job;
 use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
 use types::schema::{AuditRecord, Namespace, Table};
 use types::temporary::is_temporary;
-use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::transaction::deferred::{CheckTimeChange, DeferredReference};
@@ -250,15 +249,7 @@ impl Draft {
     /// Ensures that the plan is proposed only if all members support the definition of the table.
     pub fn require_support(&mut self, table: &Table) {
         let apply_version = table.apply_version();
-        if apply_version > 1 {
-            self.require_version(apply_version);
-        }
-    }
-
-    /// Ensures that the plan is proposed only if all members can read these values.
-    pub fn require_values<'v>(&mut self, values: impl IntoIterator<Item = &'v Value>) {
-        let newest = values.into_iter().map(Value::apply_version).max();
-        if let Some(apply_version @ 2..) = newest {
+        if apply_version > APPLY_VERSION_MIN {
             self.require_version(apply_version);
         }
     }
@@ -268,7 +259,7 @@ impl Draft {
         self.require_version(feature.version());
     }
 
-    /// The same for the features of a definition or a value, by their highest version.
+    /// The same for a version of apply.
     pub fn require_version(&mut self, apply_version: u32) {
         self.command(CommandKind::RequireVersion(RequireVersion {
             apply_version,

@@ -44,7 +44,7 @@ impl Rule {
             Namespace | Group => Rule::Presence,
             // These never change.
             TableVersion | Audit | BulkAudit | Node | NodeNonce => Rule::Nothing,
-            // Older members do not know this kind. A plan that replaces such a record expects it.
+            // A plan that replaces such a record expects it.
             UserSettings => Rule::Nothing,
             // Plans write this without reading it. It only hides rows in memory.
             LastDrop => Rule::Nothing,

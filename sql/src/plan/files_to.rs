@@ -9,7 +9,7 @@ use storage::keys::{catalog, meta};
 use types::file::hex;
 use types::files_to::{HOME, Place};
 use types::schema::Role;
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 use super::context::Context;
 use super::draft::{Draft, Plan};
@@ -35,7 +35,6 @@ pub(super) fn set(context: &Context<'_>, url: Option<&str>) -> Result<Plan> {
     let mut draft = Draft::default();
     draft.expect([key_unchanged(context.snapshot(), meta::files_to().into())?]);
     if !setting.places.is_empty() {
-        draft.require(Feature::FilesTo);
         draft.put(meta::files_to(), setting.encode_to_vec());
     }
     let value = url.unwrap_or("not set");

@@ -23,7 +23,6 @@ mod files_to;
 mod jobs;
 mod mentions;
 mod messages;
-mod new_expressions;
 mod owners;
 mod prepared;
 mod raised;
@@ -133,7 +132,6 @@ impl Planner {
         };
         let planned = locking::plan(&context, statement).await;
         let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
-        let planned = planned.and_then(|plan| new_expressions::guard(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
         let planned = planned.and_then(|plan| copies::follow(&context, statement, plan));
         // If the storage fails in a function such as nextval, the query returns an ordinary error.

@@ -421,8 +421,6 @@ impl<'a> RowWriter<'a> {
         if self.prepared.table.is_relayed() {
             return self.relay(changes);
         }
-        let values = changes.iter().filter_map(RowChange::after).flatten();
-        self.draft.require_values(values);
         let expired = self.expired_holders(changes)?;
         let changes: Vec<&RowChange> = expired.iter().chain(changes).collect();
         let mut sets = KeySets::default();

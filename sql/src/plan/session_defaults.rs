@@ -4,10 +4,9 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::versioned;
 use sql_catalog::failure::Result;
 use sql_functions::settings::{DEFAULT_ISOLATION, JSON_AS_JSON};
-use sql_syntax::statement::{Isolation, JsonAsJson, SessionDefault};
+use sql_syntax::statement::{Isolation, SessionDefault};
 use storage::Read;
 use storage::keys::meta;
-use types::Feature;
 use types::schema::Role;
 
 use crate::plan::context::Context;
@@ -53,27 +52,21 @@ fn stored(read: &dyn Read, key: &[u8]) -> storage::Result<Option<String>> {
 /// Plans ALTER SYSTEM.
 pub(super) fn set(context: &Context<'_>, default: SessionDefault) -> Result<Plan> {
     context.require(Role::Dba, "ALTER SYSTEM")?;
-    let (name, key, feature, value, subject) = match default {
+    let (name, key, value, subject) = match default {
         SessionDefault::Isolation(level) => (
             DEFAULT_ISOLATION,
             meta::default_isolation(),
-            Feature::DefaultIsolation,
             level.name(),
             "the isolation level",
         ),
         SessionDefault::JsonAsJson(values) => (
             JSON_AS_JSON,
             meta::json_as_json(),
-            match values {
-                JsonAsJson::Off | JsonAsJson::On => Feature::JsonAsJson,
-                JsonAsJson::All => Feature::JsonAsJsonAll,
-            },
             values.name(),
             "json_as_json =",
         ),
     };
     let mut draft = Draft::default();
-    draft.require(feature);
     draft.put(key, value.into());
     draft.audit_object(&context.session, "ALTER SYSTEM", name, value);
     let message = format!("New sessions use {subject} {value}");

@@ -10,7 +10,7 @@ use types::command::Expectation;
 use types::ids::TableId;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::state_time::StateTime;
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 /// Expects that the cluster still uses the same version of the time zone database.
 pub(super) fn zones_unchanged(read: &dyn Read) -> storage::Result<Expectation> {
@@ -64,27 +64,12 @@ pub(super) fn prefix_unchanged(read: &dyn Read, prefix: &[u8]) -> Result<Expecta
 }
 
 /// Expects that nobody writes to the rows with this storage id. There can be any number of them.
-///
-/// # Errors
-/// `VALUE_TOO_LARGE` for a large table while some members keep no record of the last writes.
 pub(super) fn table_unchanged(read: &dyn Read, table: TableId) -> Result<Expectation> {
-    if apply_version(read)? >= Feature::LastWrites.version() {
-        return Ok(key_unchanged(read, meta::last_write(table).into())?);
-    }
-    if_few(read, &rows::table_prefix(table))?.ok_or_else(|| {
-        let message = format!(
-            "the transaction depends on more than {ROWS_PER_STATEMENT_MAX} rows of a table, which \
-             is possible after the first write to a cluster whose members are all upgraded"
-        );
-        Error::new(ErrorCode::ValueTooLarge, message).into()
-    })
+    Ok(key_unchanged(read, meta::last_write(table).into())?)
 }
 
 /// Expects that nobody writes to the rows of one owner. If there are many, the expectation also
 /// covers the rows of all other owners.
-///
-/// # Errors
-/// Those of [`table_unchanged`].
 pub(super) fn rows_unchanged(
     read: &dyn Read,
     table: TableId,

@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, SelectItem, SetExpr,
-    TimezoneInfo, TrimWhereField, Value,
+    TimezoneInfo, TrimWhereField,
 };
 
 use crate::names;
@@ -54,13 +54,6 @@ fn suggested(expr: &Expr) -> Option<Name> {
             fields
                 .next()
                 .map_or_else(|| suggested(root), |field| Some(Name::Own(field)))
-        }
-        Expr::Cast { expr, .. }
-            if let Expr::Value(param) = &**expr
-                && let Value::Placeholder(name) = &param.value
-                && name.starts_with(names::DECLARED_PARAM) =>
-        {
-            None
         }
         Expr::Cast {
             expr, data_type, ..

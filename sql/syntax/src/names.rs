@@ -31,11 +31,6 @@ pub const SEQUENCE_FUNCTIONS: [&str; 4] = ["currval", "lastval", "nextval", "set
 /// contains a control character.
 pub const JOIN_NAME: char = '\u{1f}';
 
-/// Precedes the number of a parameter whose cast only gives it its declared type, as in
-/// `$01::BIGINT`. Members with an apply version below 11 send such casts. Unlike those of users,
-/// they do not name a result column.
-pub const DECLARED_PARAM: &str = "$0";
-
 /// The schema with which a statement names the temporary objects of its session.
 pub const PG_TEMP: &str = "pg_temp";
 

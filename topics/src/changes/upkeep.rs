@@ -3,10 +3,7 @@
 use bytes::Bytes;
 use storage::keys::{Kind, changes as keys};
 use storage::{Direction, KeyRange, Read, Result};
-use types::Feature;
-use types::command::{
-    Change, CommandKind, DeleteRange, Envelope, Expectation, RequireVersion, Write,
-};
+use types::command::{Change, CommandKind, DeleteRange, Envelope, Expectation, Write};
 use types::ids::{TableId, WallTimeUs};
 
 use super::log::{ChangeLog, Period, Record, corrupt, period_bytes};
@@ -146,15 +143,9 @@ fn write(
             event: None,
         }],
     };
-    let version = RequireVersion {
-        apply_version: Feature::ChangeLogs.version(),
-    };
     Envelope {
         expectations: vec![expectation],
-        commands: vec![
-            CommandKind::RequireVersion(version).into(),
-            CommandKind::Write(write).into(),
-        ],
+        commands: vec![CommandKind::Write(write).into()],
         ..Envelope::default()
     }
 }

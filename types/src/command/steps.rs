@@ -191,7 +191,6 @@ mod tests {
     use crate::command::{Ack, Command, CommandKind};
 
     fn bytes(kind: CommandKind) -> Vec<u8> {
-        assert_eq!(kind.apply_version(), 12);
         let command = Command::from(kind);
         let bytes = command.encode_to_vec();
         assert_eq!(Command::decode(&bytes[..]).unwrap(), command);
@@ -200,10 +199,6 @@ mod tests {
 
     #[test]
     fn the_bytes_of_the_commands_of_children_are_frozen() {
-        let bytes = |kind: CommandKind| {
-            assert_eq!(kind.apply_version(), 13);
-            Command::from(kind).encode_to_vec()
-        };
         let spawn = CommandKind::Spawn(Spawn {
             message: LeasedMessage::default(),
             name: "n".to_owned(),
@@ -261,7 +256,6 @@ mod tests {
             others: wait.all(),
             ..wait.clone()
         });
-        assert_eq!(several.apply_version(), 13);
         let several = Command {
             kind: Some(several),
         }

@@ -7,18 +7,26 @@ fn an_envelope_needs_the_version_of_its_newest_command() {
         ..Envelope::default()
     };
     let old = || CommandKind::Write(Write::default());
-    let new = || CommandKind::CompareDigest(CompareDigest::default());
-    assert_eq!(envelope(vec![]).apply_version(), 1);
-    assert_eq!(envelope(vec![old(), old()]).apply_version(), 1);
-    assert_eq!(envelope(vec![old(), new(), old()]).apply_version(), 2);
-    assert!(new().apply_version() <= APPLY_VERSION);
+    let new = || {
+        CommandKind::RequireVersion(RequireVersion {
+            apply_version: APPLY_VERSION,
+        })
+    };
+    assert_eq!(envelope(vec![]).apply_version(), APPLY_VERSION_MIN);
+    assert_eq!(
+        envelope(vec![old(), old()]).apply_version(),
+        APPLY_VERSION_MIN
+    );
+    assert_eq!(
+        envelope(vec![old(), new(), old()]).apply_version(),
+        APPLY_VERSION
+    );
 }
 
 #[test]
 fn the_bytes_of_an_expected_value_are_frozen() {
     let expectation = Expectation::value("a", "b");
     assert_eq!(expectation.encode_to_vec(), b"\x0a\x01a\x10\x06\x3a\x01b");
-    assert_eq!(expectation.apply_version(), 11);
 }
 
 #[test]
@@ -26,11 +34,6 @@ fn the_bytes_of_range_unchanged_are_frozen() {
     let expectation = Expectation::range_unchanged(&b"a"[..], &b"b"[..], 7, 2);
     let frozen = [0x0a, 1, b'a', 0x10, 5, 0x18, 7, 0x28, 2, 0x32, 1, b'b'];
     assert_eq!(expectation.encode_to_vec(), frozen);
-    let envelope = Envelope {
-        expectations: vec![Expectation::exists(&b"a"[..]), expectation],
-        ..Envelope::default()
-    };
-    assert_eq!(envelope.apply_version(), 6);
 }
 
 #[test]
@@ -38,12 +41,6 @@ fn the_bytes_of_require_version_are_frozen() {
     let require = |apply_version| CommandKind::RequireVersion(RequireVersion { apply_version });
     let bytes = Command::from(require(6)).encode_to_vec();
     assert_eq!(bytes, [0x7a, 2, 8, 6]);
-    assert_eq!(require(6).apply_version(), 6);
-    assert_eq!(
-        require(1).apply_version(),
-        5,
-        "RequireVersion itself exists since version 5"
-    );
 }
 
 #[test]
@@ -104,7 +101,6 @@ fn the_bytes_of_count_messages_are_frozen() {
         user: "u".to_owned(),
         messages: 2,
     });
-    assert_eq!(count.apply_version(), 12);
     let bytes = Command::from(count).encode_to_vec();
     assert_eq!(bytes, [0xb2, 1, 7, 0x08, 3, 0x12, 1, b'u', 0x18, 2]);
 }
@@ -181,7 +177,6 @@ fn the_bytes_of_fence_are_frozen() {
         group: "g".to_owned(),
         lease_id: "l".to_owned(),
     });
-    assert_eq!(fence.apply_version(), 11);
     assert_eq!(
         Command::from(fence).encode_to_vec(),
         [0xaa, 1, 8, 8, 1, 0x12, 1, b'g', 0x1a, 1, b'l']
@@ -195,7 +190,6 @@ fn the_bytes_of_a_staged_envelope_are_frozen() {
         ..Envelope::default()
     };
     assert_eq!(envelope.encode_to_vec(), [0x3a, 4, 8, 5, 0x10, 2]);
-    assert_eq!(envelope.apply_version(), 11);
 }
 
 #[test]
@@ -205,7 +199,6 @@ fn the_bytes_of_audit_are_frozen() {
             record: Bytes::from_static(b"r"),
             section: section.into(),
         });
-        assert_eq!(audit.apply_version(), 1, "older builds ignore the section");
         Command::from(audit).encode_to_vec()
     });
     assert_eq!(bytes[0], [0x52, 3, 0x0a, 1, b'r']);

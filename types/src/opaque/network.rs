@@ -5,7 +5,6 @@
 //! in PostgreSQL: by network, and the addresses of one network by host. A MACADDR is stored as its
 //! six bytes.
 
-use crate::Feature;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
@@ -17,7 +16,6 @@ const MAC_BYTES: usize = 6;
 /// An address, optionally with the length of its network's prefix.
 pub const INET: Definition = Definition {
     number: 1,
-    apply_version: Feature::NetworkAddresses.version(),
     sql: "INET",
     postgres: "inet",
     oid: 869,
@@ -43,7 +41,6 @@ pub const INET: Definition = Definition {
 /// A network. All bits of its address after the prefix are 0.
 pub const CIDR: Definition = Definition {
     number: 2,
-    apply_version: Feature::NetworkAddresses.version(),
     sql: "CIDR",
     postgres: "cidr",
     oid: 650,
@@ -75,7 +72,6 @@ pub const CIDR: Definition = Definition {
 /// A hardware address of six bytes.
 pub const MACADDR: Definition = Definition {
     number: 3,
-    apply_version: Feature::NetworkAddresses.version(),
     sql: "MACADDR",
     postgres: "macaddr",
     oid: 829,

@@ -5,7 +5,6 @@
 //! So the values sort as in PostgreSQL, where `12:00+01` and `11:00+00` are not equal.
 
 use super::Definition;
-use crate::Feature;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
@@ -18,7 +17,6 @@ const FRACTION_DIGITS: usize = 6;
 /// parses the other formats, which can depend on the session.
 pub const TIMETZ: Definition = Definition {
     number: 4,
-    apply_version: Feature::TimeTz.version(),
     sql: "TIMETZ",
     postgres: "time with time zone",
     oid: 1266,

@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use super::{Call, Definition, Function};
 use crate::limits::VECTOR_DIMENSIONS_MAX;
-use crate::{Feature, Result, SqlState};
+use crate::{Result, SqlState};
 
 /// The name of the type, and of its extension.
 pub const NAME: &str = "vector";
@@ -35,7 +35,6 @@ const SYNTAX: &str = "invalid input syntax for type vector";
 /// A vector. Its text can also be that of an array, which is how drivers send lists of numbers.
 pub const VECTOR: Definition = Definition {
     number: 5,
-    apply_version: Feature::Vectors.version(),
     sql: "VECTOR",
     postgres: NAME,
     oid: 14_000,

@@ -90,9 +90,4 @@ impl ForeignKey {
     pub fn is_valid(&self) -> bool {
         self.checked_by.is_none() && !self.not_valid
     }
-
-    /// Returns true for MATCH FULL, DEFERRABLE and NOT VALID.
-    pub fn has_options(&self) -> bool {
-        self.match_full || self.deferrable.is_some() || self.not_valid
-    }
 }

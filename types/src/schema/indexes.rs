@@ -326,16 +326,6 @@ impl Index {
         !self.columns.contains(&id) || self.accepts_column(after, self.columns.last() == Some(&id))
     }
 
-    /// Returns true if the index needs [`Feature::JsonbIndexes`]. `columns` are those of its table.
-    /// The types of expressions are not known here.
-    pub(super) fn needs_jsonb_version(&self, columns: &[Column]) -> bool {
-        let is_json = |of: &Column| of.data_type == DataType::Json && self.columns.contains(&of.id);
-        match self.split_condition() {
-            Some((_, predicate)) => predicate.is_some(),
-            None => columns.iter().any(is_json),
-        }
-    }
-
     /// Returns true if the definition contains SQL texts, which refer to columns by name.
     pub fn has_texts(&self) -> bool {
         !self.expressions.is_empty() || self.condition.is_some()

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use sql::Found;
 use types::api_key::ApiKey;
 use types::cell::timestamp_text;
-use types::command::{Audit, AuditSection, CommandKind, Envelope, Expectation, RequireVersion};
+use types::command::{Audit, AuditSection, CommandKind, Envelope, Expectation};
 use types::ids::{LogIndex, Term};
 use types::outcome::Outcome;
 use types::schema::{AuditRecord, Role, User};
-use types::{Error, ErrorCode, Feature, Result};
+use types::{Error, ErrorCode, Result};
 
 use super::key_texts::KeyText;
 use super::{AuthService, change, write};
@@ -211,7 +211,6 @@ impl AuthService {
             api_keys,
             ..User::clone(&user.record)
         };
-        let apply_version = Feature::ApiKeys.version();
         let envelope = Envelope {
             staged: None,
             request_id: Bytes::copy_from_slice(&call.request),
@@ -219,7 +218,6 @@ impl AuthService {
             actor: caller.user.clone(),
             expectations: vec![Expectation::version(user.key.clone(), user.version)],
             commands: vec![
-                CommandKind::RequireVersion(RequireVersion { apply_version }).into(),
                 write(vec![change(user.key.clone(), &changed)?]),
                 CommandKind::Audit(Audit { record, section }).into(),
             ],

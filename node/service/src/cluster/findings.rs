@@ -124,6 +124,10 @@ fn votes(quorum: &Quorum, silent_voter_runs: bool) -> Option<Finding> {
 fn disconnected(member: &Member) -> Finding {
     let (node, error) = (named(member), after_colon(&member.connection_error));
     match member.connection_rejected {
+        true if raft::rpc::versions::is_refusal(&error) => finding(
+            format!("{node} is refused{error}"),
+            "upgrade that node (docs/operations.md, \"Upgrade an older cluster\")",
+        ),
         true => finding(
             format!("{node} runs, but a connection to it is rejected{error}"),
             "correct the certificates or the cluster secret of the two nodes \

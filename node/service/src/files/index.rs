@@ -5,8 +5,7 @@ use storage::check::{each, under, versioned, violation};
 use storage::file_uses::{COMPLETE, position};
 use storage::keys::{Kind, catalog as keys, meta};
 use storage::{Error, Read, Result, ensure};
-use types::Feature;
-use types::command::{Change, CommandKind, Envelope, Expectation, RequireVersion, Write};
+use types::command::{Change, CommandKind, Envelope, Expectation, Write};
 use types::file::hex;
 use types::limits::CHECK_VIOLATIONS_MAX;
 
@@ -71,11 +70,7 @@ pub(crate) fn next_step(catalog: &Catalog, state: &dyn Read) -> Result<Option<En
         None => (Some(HOLDERS[0].prefix()), Expectation::absent(key.clone())),
     };
     edit.set(key, next.or(Some(COMPLETE.to_vec())), expected);
-    let mut envelope = edit.into_envelope();
-    let apply_version = Feature::FileUses.version();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version });
-    envelope.commands.push(required.into());
-    Ok(Some(envelope))
+    Ok(Some(edit.into_envelope()))
 }
 
 /// Returns the entries that are malformed, and the uses that lack an entry.

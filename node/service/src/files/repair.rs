@@ -17,10 +17,10 @@ use prost::Message;
 use storage::chunks::{ChunkStore, HEADER_BYTES};
 use storage::keys::{Kind, catalog as keys};
 use storage::{Direction, KeyRange, Read, file_copies};
+use types::Result;
 use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
 use types::ids::{NodeId, TableId, Version};
 use types::limits::FILE_CHUNK_BYTES;
-use types::{Feature, Result};
 
 use super::FileService;
 use super::bucket::steps::{Motion, may_release};
@@ -113,10 +113,7 @@ impl FileService {
             known.complete_before = known.complete_before.min(period);
         }
         let chunks = Arc::clone(&self.settings.chunks);
-        // Until all members are upgraded, this node may return to a release with one directory.
-        let settles = self.consensus.raft().supports(Feature::FileUses);
-        // While no chunk settles, the recent ones are all of them.
-        let from = (settles && !is_whole).then_some(known.complete_before);
+        let from = (!is_whole).then_some(known.complete_before);
         let compare = move || {
             let mut found = compare(&*view.state, &chunks, from)?;
             prune_cache(&*view.state, &chunks)?;
@@ -127,9 +124,7 @@ impl FileService {
                     false
                 })
             });
-            if settles {
-                settle(&chunks, &found.to_settle);
-            }
+            settle(&chunks, &found.to_settle);
             Ok((found, search))
         };
         let compared = tokio::task::spawn_blocking(compare).await;
@@ -148,19 +143,14 @@ impl FileService {
         known.is_current |= is_whole && found.unneeded.is_empty() && released.is_ok();
         let periods = found.missing.iter().map(|(_, period)| *period);
         known.complete_before = periods.fold(found.first_open, UploadPeriod::min);
-        if self.fetch_missing(&found, settles, known).await? {
+        if self.fetch_missing(&found, known).await? {
             self.settings.complete_at.send_replace(view.index);
         }
         Ok(search)
     }
 
     /// Returns true if this node now has each missing chunk that any member has.
-    async fn fetch_missing(
-        &self,
-        found: &Comparison,
-        settles: bool,
-        known: &mut Known,
-    ) -> Result<bool> {
+    async fn fetch_missing(&self, found: &Comparison, known: &mut Known) -> Result<bool> {
         let report = &self.settings.report;
         report.send_modify(|report| report.missing_chunks = found.missing.len() as u64);
         let (mut is_complete, mut lost) = (true, 0);
@@ -174,7 +164,7 @@ impl FileService {
                 Fetched::Chunk { bytes, is_stored } => {
                     is_complete &= is_stored;
                     report.send_modify(|report| report.missing_chunks -= u64::from(is_stored));
-                    if settles && period < found.first_open {
+                    if period < found.first_open {
                         let chunks = Arc::clone(&self.settings.chunks);
                         let settled = tokio::task::spawn_blocking(move || settle(&chunks, &[name]));
                         settled.await.map_err(|_| stopping())?;

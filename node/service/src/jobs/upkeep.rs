@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use sql::{Plan, Planner};
 use storage::Snapshot;
-use types::Feature;
 use types::command::APPLY_VERSION;
 use types::ids::{Term, WallTimeUs};
 
@@ -34,7 +33,7 @@ impl JobService {
                 self.raise_version().await,
                 self.rewind_schedules(now.term, &mut rewound_in).await,
                 self.switch_zones().await,
-                self.repair().await,
+                self.propose_plan(Planner::next_repair).await,
                 self.count_some().await,
                 self.index_files().await,
             ];
@@ -53,20 +52,11 @@ impl JobService {
     }
 
     async fn switch_zones(&self) -> Result<bool, CallFailure> {
-        let is_due = sql::ZoneData::in_use() == sql::ZoneData::Earlier
-            && self.consensus.raft().supports(Feature::Zones2026f);
+        let is_due = sql::ZoneData::in_use() == sql::ZoneData::Earlier;
         Ok(is_due && self.propose_plan(Planner::switch_zones).await?)
     }
 
-    async fn repair(&self) -> Result<bool, CallFailure> {
-        let is_upgraded = self.consensus.raft().supports(Feature::StaleIndexes);
-        Ok(is_upgraded && self.propose_plan(Planner::next_repair).await?)
-    }
-
     async fn index_files(&self) -> Result<bool, CallFailure> {
-        if !self.consensus.raft().supports(Feature::FileUses) {
-            return Ok(false);
-        }
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (view, term) = self.consensus.planning_view(deadline).await?;
         let catalog = self.catalog.clone();

@@ -30,8 +30,7 @@ pub const FOLLOW_TABLES: &Operation = &Operation {
     retry: Retry::IfNotApplied,
 };
 
-/// Query parameters of a stream with several subscriptions. They are not part of the body, because
-/// nodes of earlier releases refuse unknown fields there.
+/// Query parameters of a stream with several subscriptions.
 #[derive(IntoParams)]
 pub struct TablesStreamQuery {
     /// Positions of subscriptions, with commas between them. After a commit of one of them, the

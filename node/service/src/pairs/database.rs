@@ -21,8 +21,8 @@ use topics::ApplyContext;
 use types::ErrorCode;
 use types::cell::to_text;
 use types::command::{
-    APPLY_VERSION, Ack, Claim, Command, CommandKind, CountBytes, Entry, Envelope, Expectation,
-    Position,
+    APPLY_VERSION, APPLY_VERSION_MIN, Ack, Claim, Command, CommandKind, CountBytes, Entry,
+    Envelope, Expectation, Position,
 };
 use types::file::{FileId, FileRecord};
 use types::ids::{JobId, LeaseTimeMs, LogIndex, Version, WallTimeUs};
@@ -440,7 +440,7 @@ impl Database {
             Ok(planned) => planned,
             Err(code) => return Ok(Err(code)),
         };
-        if planned.envelope.apply_version() > self.apply_version {
+        if planned.envelope.apply_version() > self.apply_version.max(APPLY_VERSION_MIN) {
             return Ok(Err(ErrorCode::Conflict));
         }
         if planned.writes() {

@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use types::erased::Erased;
 use types::ids::{LogIndex, NodeId, Term};
-use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS};
-use types::{Error, ErrorCode, Feature};
+use types::limits::DEADLINE_DEFAULT_MS;
+use types::{Error, ErrorCode};
 
 use crate::auth::AuthService;
 use crate::auth::access::Accounts;
@@ -341,16 +341,6 @@ impl Dispatcher {
     }
 
     async fn forward(&self, leader: NodeId, rpc: &str, call: &Call) -> Result<Reply, CallFailure> {
-        // An older leader would close the stream, with all other calls on it.
-        if call.size() > BODY_MAX_BYTES
-            && self.consensus.raft().common_apply_version() < Some(Feature::Staging.version())
-        {
-            let message = format!(
-                "the request is too large: the limit is {BODY_MAX_BYTES} bytes until all members \
-                 are upgraded"
-            );
-            return Err(CallFailure::new(ErrorCode::BodyTooLarge, message));
-        }
         let lease_return = Arc::new(LeaseReturn::new(self.detached(), call));
         let orphaned = Arc::clone(&lease_return);
         let if_orphaned = move |reply: Reply| orphaned.give_back_all(reply.leases);

@@ -124,13 +124,10 @@ where
     })
 }
 
-/// The number for SQL in an open transaction. Nodes of earlier versions do not know it, and so
-/// refuse such a call. Under the number of [`Sql`] they would commit each statement on its own.
+/// The number for SQL in an open transaction. Nodes of 27dd1a1a send it.
 const SQL_IN_TRANSACTION: i32 = 34;
 
-/// Added to the number of a call in a session with advisory locks. Nodes of earlier versions do not
-/// know the resulting number and refuse the call. Under the usual number, they would not notice
-/// that the session has lost its locks.
+/// Added to the number of a call in a session with advisory locks, also by nodes of 27dd1a1a.
 const IN_SESSION: i32 = 1_000;
 
 /// Returns the number under which nodes forward a call to each other.

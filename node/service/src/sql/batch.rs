@@ -81,7 +81,7 @@ pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<EncodedResponse
             }
         };
     }
-    Ok(batch.reply(began).await)
+    Ok(batch.reply(began))
 }
 
 /// Returns the claim for the request's field `next`, or INVALID_INPUT if it has no ACK for it.
@@ -174,7 +174,7 @@ impl<'a> StatementBatch<'a> {
     }
 
     /// Returns the response, with the messages for `next`.
-    async fn reply(&mut self, began: Instant) -> Reply<EncodedResponse> {
+    fn reply(&mut self, began: Instant) -> Reply<EncodedResponse> {
         let cx = &self.cx;
         let (next, of_next) = match self.claimed.take().zip(cx.request.next) {
             Some((claimed, next)) => {
@@ -184,8 +184,10 @@ impl<'a> StatementBatch<'a> {
                     .as_ref()
                     .filter(|_| cx.request.next_has_types);
                 let wanted = (&next, caller.map(|of| of.user.as_str()));
-                let read = cx.service.topics.next_messages(claimed, wanted, cx.room);
-                Box::pin(read).await.unzip()
+                cx.service
+                    .topics
+                    .next_messages(claimed, wanted, cx.room)
+                    .unzip()
             }
             None => (None, None),
         };

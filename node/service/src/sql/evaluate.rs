@@ -12,7 +12,7 @@ use storage::Snapshot;
 use types::limits::{RESULT_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::schema::Role;
 use types::value::Value;
-use types::{Error, ErrorCode, ErrorReason, Feature, Result};
+use types::{Error, ErrorCode, Result};
 
 use super::parser::Texts;
 use super::planning::StatementSession;
@@ -49,20 +49,6 @@ pub(super) struct Evaluated {
 }
 
 impl SqlService {
-    /// Returns true if every member knows parameters that carry their type.
-    pub fn carries_types(&self) -> bool {
-        self.consensus.raft().supports(Feature::TypedParameters)
-    }
-
-    /// Returns `CONFLICT` if a member does not know the feature yet. `subject` names its use.
-    pub fn require(&self, feature: Feature, subject: &str) -> Result<()> {
-        if self.consensus.raft().supports(feature) {
-            return Ok(());
-        }
-        let message = format!("{subject} cannot be used yet; upgrade all nodes first");
-        Err(Error::new(ErrorCode::Conflict, message).because(ErrorReason::UpgradePending))
-    }
-
     /// Parses a text, or returns its statements from the cache. Waits until the user has memory
     /// for them.
     ///
@@ -80,10 +66,7 @@ impl SqlService {
         user: &str,
         deadline: Instant,
     ) -> Result<Trees> {
-        // An older leader may have to parse the text, also later as a definition or a job.
-        let subject = "more than 1,000 operators or 10,000 parameters";
-        let admit_long = || self.require(Feature::NewExpressions, subject);
-        let parsed = self.parser.parse(texts, (user, deadline), admit_long).await;
+        let parsed = self.parser.parse(texts, (user, deadline)).await;
         parsed.inspect_err(|error| self.metrics.statement_failed(None, error.code))
     }
 

@@ -259,7 +259,6 @@ impl SqlService {
         let needs_leader = !reads || call.forwarded || call.session.transaction.is_some();
         let stays_here = needs_leader && !self.consensus.raft().leadership().is_leader;
         if stays_here && !self.follower_relays(&statements, request, call) {
-            self.check_steps_are_known(&statements)?;
             return Err(CallFailure::NotLeader);
         }
         let now = self.consensus.raft().now().wall_time;

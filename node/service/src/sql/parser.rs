@@ -43,7 +43,7 @@ impl Parser {
         }
     }
 
-    /// Returns the statements of a request. Calls `admit_long` if [`ParsedText::is_long`].
+    /// Returns the statements of a request.
     ///
     /// # Errors
     /// `INVALID_SQL`, `EMPTY_SQL`, `RATE_LIMIT_EXCEEDED` without memory at the deadline, and those
@@ -52,16 +52,11 @@ impl Parser {
         &self,
         texts: Texts<'_>,
         (user, deadline): (&str, Instant),
-        admit_long: impl FnOnce() -> Result<()>,
     ) -> Result<Trees> {
         let ParsedText {
             mut statements,
             bytes,
-            is_long,
         } = self.read(texts, user, deadline).await?;
-        if is_long {
-            admit_long()?;
-        }
         if bytes <= TREES_SMALL_BYTES {
             return Ok(statements.into());
         }
@@ -118,7 +113,6 @@ fn one(cache: &StatementCache, text: &str) -> Result<ParsedText> {
 /// Parses texts with one statement each.
 fn each(cache: &StatementCache, texts: &[impl AsRef<str>]) -> Result<ParsedText> {
     let (mut statements, mut bytes) = (Vec::with_capacity(texts.len()), 0);
-    let mut is_long = false;
     for (at, text) in (0..).zip(texts) {
         let parsed = one(cache, text.as_ref()).map_err(|error| error.at_statement(at))?;
         let [statement] = &*parsed.statements else {
@@ -127,12 +121,7 @@ fn each(cache: &StatementCache, texts: &[impl AsRef<str>]) -> Result<ParsedText>
         };
         statements.push(statement.clone());
         bytes += parsed.bytes;
-        is_long |= parsed.is_long;
     }
     let statements = statements.into();
-    Ok(ParsedText {
-        statements,
-        bytes,
-        is_long,
-    })
+    Ok(ParsedText { statements, bytes })
 }

@@ -4,23 +4,21 @@
 use std::pin::pin;
 
 use api::results::EncodedResult;
-use raft::ProposeError;
 use sql::query::params;
 use sql::statement::ShowCancelled;
 use sql::{Answer, Plan, Statement, Transaction};
 use storage::keys::steps::last_cancel;
 use topics::groups;
+use types::Result;
 use types::command::{Command, CommandKind};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::value::Value;
-use types::{Feature, Result};
 
 use super::context::{RequestContext, StatementResult};
 use super::evaluate::Evaluated;
 use super::values::render;
-use super::{SqlService, forecast, step_rows};
-use crate::requests::call::CallFailure;
+use super::{forecast, step_rows};
 use crate::state::consensus::View;
 
 /// Waits until this node has applied a cancel that the client does not know, or the poll is
@@ -168,29 +166,4 @@ fn rendered(
     };
     let answer = step_rows::answer(statement, rows);
     render::result(&answer, statement.tag(), &user, room)
-}
-
-impl SqlService {
-    /// Refuses to forward statements about steps, signals and cancels while a member is too old for
-    /// them. If that is the leader, it would report a syntax error.
-    pub(super) fn check_steps_are_known(
-        &self,
-        statements: &[Statement],
-    ) -> Result<(), CallFailure> {
-        let needs = |of: &Statement| match of {
-            Statement::Spawn(_) => Feature::Children.version(),
-            Statement::StoreStep(_) => Feature::Steps.version(),
-            _ if of.runs_alone() || of.notifies() => Feature::Steps.version(),
-            _ => 0,
-        };
-        let needs = statements.iter().map(needs).max().unwrap_or(0);
-        if needs > 0
-            && let Some(have) = self.consensus.raft().common_apply_version()
-            && have < needs
-        {
-            let too_old = ProposeError::NotAllCanApply { needs, have };
-            self.consensus.outcome(Err(too_old))?;
-        }
-        Ok(())
-    }
 }

@@ -27,7 +27,7 @@ use types::command::{Change, Command, CommandKind, Envelope, Expectation};
 use types::copies::{Copied, remember};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, CommandResult};
-use types::{Error, ErrorCode, Feature, Result};
+use types::{Error, ErrorCode, Result};
 
 use self::cancel_parts::Cancelled;
 use self::changes::UnitChanges;
@@ -303,9 +303,7 @@ impl<'c, 'a> Committer<'c, 'a> {
                     .await;
                 turn = next.map_err(|error| (unit.last(), error.into()))?;
                 if let Some(turn) = &mut turn {
-                    let version = service.consensus.raft().common_apply_version();
-                    turn.predicts = std::mem::take(&mut may_predict)
-                        && version >= Some(Feature::ExpectedValues.version());
+                    turn.predicts = std::mem::take(&mut may_predict);
                 }
             }
         }

@@ -14,14 +14,13 @@ use raft::Raft;
 use topics::fetch;
 use types::limits::{CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS};
 use types::schema::Topic;
-use types::{Error, ErrorCode, Feature, Result};
+use types::{Error, ErrorCode, Result};
 
 use super::abandoned::check_ids;
 use super::acks::{Ack, AckAndClaim};
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
-use super::release::{LeaseReturn, still_held};
 use super::render::Format;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
@@ -76,14 +75,9 @@ impl Handler for Consume {
         let mut call = context.call.clone();
         let mut granted = None;
         if let Some(ack) = request.ack.take() {
-            // Leaders of earlier releases only know the plain ack.
-            let version = topics.consensus.raft().common_apply_version();
-            let next = claim
-                .clone()
-                .filter(|_| version >= Some(Feature::Queues.version()));
             let acked = context
                 .calls
-                .serve(ack_call(&call, &request, ack, next)?)
+                .serve(ack_call(&call, &request, ack, claim.clone())?)
                 .await?;
             if acked.status != 200 {
                 return Ok(acked.cast());
@@ -110,10 +104,7 @@ impl Handler for Consume {
         if granted.status != 200 {
             return Ok(granted.cast());
         }
-        let lease_return = LeaseReturn::new(context.calls.detached(), &call);
-        Ok(topics
-            .deliver(&call, (&request, format), granted, lease_return)
-            .await?)
+        Ok(topics.deliver(&call, (&request, format), granted).await?)
     }
 }
 
@@ -243,7 +234,6 @@ impl TopicService {
         call: &Call,
         (request, format): (&ConsumeRequest, Format<'_>),
         granted: Reply,
-        lease_return: LeaseReturn,
     ) -> Result<Reply<ConsumeResponse>> {
         let reply: ClaimReply =
             serde_json::from_slice(&granted.body.json()).map_err(|e| odd(&e))?;
@@ -260,43 +250,24 @@ impl TopicService {
             .view_at(reply.index, call.deadline.at())
             .await?;
         let topic = self.topic_by_id(&view, lease.topic_id, &request.topic_id)?;
-        let (index, form) = (view.index, (format, max_bytes(request.max_bytes)));
-        // If the task failed, nothing was released.
-        let give_back = |rest| async move { lease_return.give_back(rest).await.unwrap_or(false) };
-        let body = self
-            .read_granted((view, topic), (grant, lease), form, give_back)
-            .await?;
+        let index = view.index;
+        let body = self.read_granted((view, topic), (grant, lease), format)?;
         Ok(Reply {
             undelivered: granted.undelivered,
             ..Reply::json(&body, index)?
         })
     }
 
-    /// Reads all messages of a lease. While a member has 5024a059, a claim can lease more than
-    /// `max_bytes`. There is a response then only if `give_back` has released the rest.
-    pub(super) async fn read_granted<F: Future<Output = bool>>(
+    /// Reads all messages of a lease. The claim has limited their size.
+    pub(super) fn read_granted(
         &self,
         (view, topic): (View, Arc<Topic>),
         (grant, lease): (GrantWire, &ReleaseRequest),
-        (format, max_bytes): (Format<'_>, usize),
-        give_back: impl FnOnce(ReleaseRequest) -> F,
+        format: Format<'_>,
     ) -> Result<ConsumeResponse> {
-        let (messages, left) = self.consensus.stored(fetch::fetch_granted(
-            &*view.state,
-            (topic.id, &lease.group),
-            &grant.grant(),
-            max_bytes,
-        ))?;
-        let has_more = grant.has_more || left.is_some();
-        if let Some(from_offset) = left {
-            let rest = ReleaseRequest {
-                from_offset,
-                ..lease.clone()
-            };
-            if !give_back(rest).await {
-                return Err(still_held());
-            }
-        }
+        let group = (topic.id, lease.group.as_str());
+        let fetched = fetch::fetch_granted(&*view.state, group, &grant.grant(), usize::MAX);
+        let (messages, _) = self.consensus.stored(fetched)?;
         let end = grant.ranges.last().map_or(0, |(_, end, _)| *end);
         let next_offset = messages.last().map_or(end, |m| m.offset + 1);
         let reading = Reading {
@@ -305,7 +276,7 @@ impl TopicService {
             partition: grant.partition,
             messages,
             next_offset,
-            has_more,
+            has_more: grant.has_more,
             view,
         };
         let rendered = self.render(&reading, format)?;

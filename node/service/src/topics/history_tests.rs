@@ -8,12 +8,12 @@ use storage::check::under;
 use storage::keys::Kind;
 use storage::keys::history::HistoryKeys;
 use storage::{Batch, Pair, Snapshot};
+use types::ErrorCode;
 use types::command::{Claim, CommandKind, Envelope, Position};
 use types::history::Delivery;
 use types::outcome::CommandResult;
 use types::schema::Role;
 use types::value::Value;
-use types::{ErrorCode, Feature};
 
 use crate::requests::counters::Metrics;
 use crate::sql::counted::counted;
@@ -461,21 +461,10 @@ fn the_options_limit_the_age_and_the_size_or_turn_the_history_off() {
 }
 
 #[test]
-fn the_options_have_ranges_and_need_upgraded_members() {
-    let chat = Chat::new(1, UNORDERED);
+fn the_options_have_ranges() {
     let alter = |option: &str| format!("ALTER CONSUMER GROUP 'g' ON events WITH ({option})");
     for option in ["history_seconds = 31622401", "history_max_bytes = 0"] {
         assert!(sql::parse(&alter(option)).is_err(), "{option}");
-    }
-    for (option, is_new) in [
-        ("history_seconds = 0", true),
-        ("history_max_bytes = 1", true),
-        ("history_seconds = NULL", false),
-    ] {
-        let plan = chat.database.plan_as_ann(Role::Service, &alter(option));
-        let mut kinds = plan.commands.into_iter().filter_map(|command| command.kind);
-        let needs_upgrade = kinds.any(|kind| kind.apply_version() >= Feature::History.version());
-        assert_eq!(needs_upgrade, is_new, "{option}");
     }
 }
 

@@ -22,7 +22,7 @@ use super::release::Held;
 use super::render::Format;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
-use crate::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
+use crate::limits::ENVELOPE_MAX_BYTES;
 use crate::requests::call::{Call, CallFailure, json_bytes};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
@@ -129,7 +129,7 @@ impl TopicService {
     /// Returns the messages that were leased for `next`, with their lease, and with the types of
     /// their columns for the user `types_for`. Releases them if they cannot be read, or need more
     /// than `room` bytes.
-    pub async fn next_messages(
+    pub fn next_messages(
         &self,
         Claimed { reply, held }: Claimed,
         (next, types_for): (&NextMessages, Option<&str>),
@@ -141,10 +141,8 @@ impl TopicService {
             payload: next.payload_format.unwrap_or_default(),
             types_for,
         };
-        let form = (format, CONSUME_MAX_BYTES);
         let granted = (reply.grant?, &held.lease);
-        let read = self.read_granted((view, topic), granted, form, |rest| self.give_back(rest));
-        let messages = read.await.ok()?;
+        let messages = self.read_granted((view, topic), granted, format).ok()?;
         (json_bytes(&messages) <= room).then_some((messages, held))
     }
 }

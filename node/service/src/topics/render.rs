@@ -12,10 +12,10 @@ use storage::keys::steps;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
+use types::Result;
 use types::grant::Privilege;
 use types::ids::TableId;
 use types::schema::{Column, PayloadMode, RowOp};
-use types::{Feature, Result};
 
 use super::TopicService;
 use super::read::Reading;
@@ -40,8 +40,6 @@ impl TopicService {
             reading.partition,
         );
         let (mut schemas, mut shown) = (Schemas::default(), BTreeMap::new());
-        let has_notes =
-            self.consensus.raft().common_apply_version() >= Some(Feature::StepNotes.version());
         let render = |fetched: &Fetched| -> storage::Result<api::topics::Message> {
             let mut delivery = rendered(&mut renderer, place, fetched, format.payload)?;
             if let Some(user) = format.types_for
@@ -52,7 +50,7 @@ impl TopicService {
             if let Some(group) = &reading.group {
                 let head = steps::head(reading.topic.id, group, reading.partition, fetched.offset);
                 delivery.has_steps = Some(reading.view.state.get(&head)?.is_some());
-                delivery.step_notes = has_notes.then_some(true);
+                delivery.step_notes = Some(true);
             }
             Ok(delivery)
         };

@@ -45,7 +45,7 @@ impl TopicService {
         if pauses(raft.since_wall_jump()) {
             return Ok(true);
         }
-        let lacks_copies = raft.common_apply_version() < Some(Feature::JobCopies.version());
+        let lacks_copies = !raft.supports(Feature::JobCopies);
         let look = move || look(&catalog, &state, (now, lacks_copies), after);
         let DueMessages {
             due,

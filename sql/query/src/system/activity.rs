@@ -51,7 +51,7 @@ pub struct ActivityRow {
     pub node_id: NodeId,
     /// The user who logged in.
     pub user: String,
-    /// The users whom the request names in EXECUTE AS USER. Earlier releases send none.
+    /// The users whom the request names in EXECUTE AS USER.
     #[serde(default)]
     pub acts_as: Vec<String>,
     /// The client's address.
@@ -66,8 +66,7 @@ pub struct ActivityRow {
     pub duration_ms: u64,
     /// True if the statement belongs to an open transaction.
     pub in_transaction: bool,
-    /// The rows that the request has returned or changed so far. None for an idle transaction, and
-    /// from earlier releases.
+    /// The rows that the request has returned or changed so far. None for an idle transaction.
     #[serde(default)]
     pub rows_returned: Option<u64>,
     /// The same for the keys that it has read, including those of hidden rows.

@@ -30,14 +30,12 @@ const PUBLIC_DEFAULT: [u8; 8] = 2_u64.to_be_bytes();
 pub(in crate::plan) fn alter(context: &Context<'_>, change: &DefaultPrivileges) -> Result<Plan> {
     context.require(Role::Dba, ACTION)?;
     let mut draft = Draft::default();
-    let (feature, details) = match change.is_grant {
-        true => (Feature::PublicDefaults, "GRANT SELECT ON TABLES TO PUBLIC"),
-        false => (
-            Feature::PrivateDefaults,
-            "REVOKE SELECT ON TABLES FROM PUBLIC",
-        ),
+    let details = if change.is_grant {
+        draft.require(Feature::PublicDefaults);
+        "GRANT SELECT ON TABLES TO PUBLIC"
+    } else {
+        "REVOKE SELECT ON TABLES FROM PUBLIC"
     };
-    draft.require(feature);
     if change.namespaces.is_empty() {
         let value = match change.is_grant {
             true => PUBLIC_DEFAULT,

@@ -11,7 +11,7 @@ use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
 use types::grant::{Grant, GrantObject, Grantee, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Role, Table, TableKind};
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 use super::remaining;
 use super::unknown_names::no_user;
@@ -58,7 +58,6 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
     }
     context.require(Role::Dba, statement)?;
     let mut draft = Draft::default();
-    draft.require(Feature::Grants);
     let objects = objects(context, &mut draft, &change.targets)?;
     let grantees: BTreeSet<&Grantee> = change.grantees.iter().collect();
     for grantee in &grantees {
@@ -303,9 +302,7 @@ fn change_one(
     if privileges == before && has_usage == had_usage {
         return Ok(false);
     }
-    if has_usage.is_some() {
-        draft.require(Feature::PrivateDefaults);
-    } else if privileges.is_empty() {
+    if has_usage.is_none() && privileges.is_empty() {
         draft.delete(keys::grant(object, grantee));
         return Ok(true);
     }

@@ -107,7 +107,6 @@ pub(in crate::plan) fn void_relayed(
     let Some(table) = tables.iter().find(|table| table.record.is_relayed()) else {
         return expect_no_new_table(context, draft);
     };
-    // Members with an older version do not know this kind of key, and have no such table.
     draft.expect_unchanged(table);
     draft.put(catalog::last_drop(owner), Vec::new());
     Ok(())

@@ -5,7 +5,6 @@ use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use storage::keys::{Kind, meta, user_bytes as keys};
 use storage::user_bytes::ByteLimit;
-use types::Feature;
 use types::command::{CommandKind, CountBytes};
 use types::schema::Role;
 
@@ -28,7 +27,6 @@ pub(in crate::plan) fn set_log_limit(context: &Context<'_>, limit: Option<u64>) 
     const NAME: &str = "user_log_bytes_per_hour";
     context.require(Role::Dba, "ALTER SYSTEM")?;
     let mut draft = Draft::default();
-    draft.require(Feature::UserLogBytes);
     match limit {
         Some(bytes) => draft.put(meta::user_log_bytes(), bytes.to_be_bytes().to_vec()),
         None => draft.delete(meta::user_log_bytes()),
@@ -64,7 +62,6 @@ fn has_own_limits(context: &Context<'_>, except: Option<&str>) -> Result<bool> {
 
 /// Writes the record even if it stays the same, so that concurrent changes of limits conflict.
 fn store(draft: &mut Draft, record: Option<ByteLimit>) {
-    draft.require(Feature::UserBytes);
     match record {
         Some(record) => {
             draft.put(keys::limit(), record.encode());

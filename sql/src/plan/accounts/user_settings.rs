@@ -2,7 +2,6 @@
 
 use sql_catalog::failure::Result;
 use storage::keys::catalog as keys;
-use types::Feature;
 use types::user_settings::UserSettings;
 
 use crate::plan::context::Context;
@@ -22,7 +21,6 @@ pub(in crate::plan) fn change(
     if settings == before {
         return Ok(());
     }
-    draft.require(Feature::UserSettings);
     match settings == UserSettings::default() {
         true => draft.delete(keys::user_settings(name)),
         false => draft.put(keys::user_settings(name), json(&settings)),

@@ -9,17 +9,16 @@ use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_syntax::names::check_new;
 use sql_syntax::statement::{AlterUser, CreateUser, DropUsers, Given, UserChange};
-use storage::keys::{Kind, catalog as keys, meta};
+use storage::keys::{Kind, catalog as keys};
 use storage::purges;
+use types::SqlState;
 use types::command::NO_TABLE;
 use types::grant::Grantee;
 use types::ids::WallTimeUs;
 use types::job::JobWork;
 use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::{Role, User};
-use types::state_time::StateTime;
 use types::value::Value;
-use types::{Feature, SqlState};
 
 use super::unknown_names::{
     PROVIDER_PREFIX, has_keys, is_known, no_user, other_user, owns_rows, refuse_for,
@@ -261,7 +260,7 @@ pub(in crate::plan) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Re
     for name in drop.names.iter().filter(|_| drop.if_exists) {
         refuse_other_case(context, name)?;
     }
-    let reserves = has_topics(context, &mut draft)? && knows_settings(context)?;
+    let reserves = has_topics(context, &mut draft)?;
     let names = drop.names.iter().map(|name| user_name(context, name));
     let names: BTreeSet<String> = names.collect::<types::Result<_>>()?;
     for name in &names {
@@ -308,8 +307,8 @@ async fn drop_one(
         keys::dropped_user(name),
         account.created_at.to_be_bytes().to_vec(),
     );
-    // Only a role that a service cannot act as protects files. An upgrade must not delay the drop.
-    let protects_files = account.role > Role::Service && knows_settings(context)?;
+    // Only a role that a service cannot act as protects files.
+    let protects_files = account.role > Role::Service;
     user_settings::change(context, draft, name, |settings| {
         settings.former_role = (settings.former_role).max(protects_files.then_some(account.role));
         settings.is_reserved = reserves;
@@ -373,7 +372,6 @@ fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
         }
     }
     let mut draft = Draft::default();
-    draft.require(Feature::Purge);
     let role = match catalog.user(read, name)? {
         Some(_) => Some(remove_account(context, &mut draft, name)?.role),
         None => None,
@@ -410,13 +408,6 @@ fn remove_account(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
         }
     }
     Ok(found.record)
-}
-
-/// Returns true if all members can store the settings of names.
-fn knows_settings(context: &Context<'_>) -> storage::Result<bool> {
-    let applied = context.snapshot().get(&meta::applied())?;
-    let applied = StateTime::of_record(&applied.unwrap_or_default());
-    Ok(applied.is_ok_and(|state| Feature::UserSettings.is_in(state.apply_version)))
 }
 
 /// Returns an account that the caller may change. It must not have a higher role than the caller.

@@ -18,7 +18,7 @@ use types::copies::{Copied, cover_until, remember};
 use types::ids::{JobId, LogIndex, TableId, WallTimeUs};
 use types::job::{EveryUser, Job, JobState, JobWork, NamedColumn};
 use types::schema::{Column, Table};
-use types::{Error, ErrorCode, Feature, SqlState, row};
+use types::{Error, ErrorCode, SqlState, row};
 
 use crate::limits::{EVERY_USER_FAILURES_MAX, EVERY_USER_MAX_BYTES, RAISE_MAX_BYTES};
 use crate::plan::context::{Context, Planner};
@@ -94,7 +94,6 @@ pub(in crate::plan) fn start(
         return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
     }
     let mut draft = Draft::default();
-    draft.require(Feature::EveryUser);
     draft.expect(expectations);
     // The job keeps the names of the columns, and must not start on a table that is gone.
     for table in tables {

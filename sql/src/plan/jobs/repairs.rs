@@ -16,7 +16,6 @@ use storage::check::{Fields, under};
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read, Snapshot};
-use types::Feature;
 use types::command::{APPLY_VERSION, CatchUp, CommandKind};
 use types::ids::{TableId, WallTimeUs};
 use types::job::{Job, JobWork};
@@ -54,7 +53,6 @@ impl Planner {
         let context = Context::new(self, read, Session::new("", Role::System, now));
         let (tables, from) = (context.search_tables()?, position(&**read)?);
         let mut draft = Draft::default();
-        draft.require(Feature::StaleIndexes);
         if !start_rebuild(&context, &mut draft, &tables)? && !catch_up(&**read, &mut draft)? {
             if from == meta::ALL_REPAIRED {
                 return Ok(None);

@@ -30,7 +30,7 @@ use types::job::{Job, JobWork, Rewrite};
 use types::limits::DEADLINE_MAX_MS;
 use types::schema::{Column, KeyComments, Role, RowOp, Table, TableKind, TableRewrite};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Feature, row};
+use types::{Error, ErrorCode, row};
 
 use super::StepResult;
 use crate::limits::{
@@ -244,14 +244,6 @@ fn start(
         return without_job("it is too long", error);
     }
     let mut draft = Draft::default();
-    // The record of the job contains the parameters, whose types the table may not have.
-    let values = context.params.iter().map(|param| &param.value);
-    draft.require_values(values.clone());
-    let types = values.filter_map(Value::data_type);
-    if let Some(apply_version @ 2..) = types.map(DataType::apply_version).max() {
-        draft.require_version(apply_version);
-    }
-    require_zone(&mut draft, &rewrite);
     let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
     let job = jobs::start(context, &mut draft, table, text, JobWork::Rewrite(rewrite))?;
     let marked = Table {
@@ -287,13 +279,6 @@ pub(in crate::plan) fn work(
         retyped: Vec::new(),
         added_key: None,
         time_zone: time_zone::name_for_job(),
-    }
-}
-
-/// Ensures that the plan is proposed only if all members can run the job in its time zone.
-pub(in crate::plan) fn require_zone(draft: &mut Draft, rewrite: &Rewrite) {
-    if rewrite.time_zone.is_some() {
-        draft.require(Feature::ZonesOfJobs);
     }
 }
 

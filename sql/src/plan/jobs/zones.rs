@@ -12,7 +12,6 @@ use sql_functions::times::cron::CronTimes;
 use sql_functions::values::datetime::zone_data::ZoneData;
 use storage::keys::{self, Kind, meta};
 use storage::{Read, Snapshot};
-use types::Feature;
 use types::command::Expectation;
 use types::ids::WallTimeUs;
 use types::schema::{Role, Table};
@@ -33,7 +32,6 @@ impl Planner {
         }
         let context = Context::new(self, read, Session::new("", Role::System, now));
         let mut draft = Draft::default();
-        draft.require(Feature::Zones2026f);
         for found in context.search_tables()? {
             let mut marked = None;
             for (at, index) in found.record.indexes.iter().enumerate() {

@@ -24,7 +24,7 @@ use types::command::{CommandKind, Publish, Published};
 use types::cron::Schedule;
 use types::ids::WallTimeUs;
 use types::schema::{PUBLIC_NAMESPACE, Role, Topic};
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::events::check_message_key;
 use super::publish;
@@ -216,7 +216,6 @@ fn finish(
     done: &str,
 ) -> Result<Plan> {
     let (name, target) = (&change.name.name, topic.qualified_name());
-    draft.require(Feature::Schedules);
     draft.audit_object(&context.session, change.kind(), &target, name);
     Ok(draft.into_plan(Answer::done(format!("Schedule {name} of {target} {done}")))?)
 }

@@ -17,7 +17,6 @@ use sql_query::{RowAccess, SystemReason};
 use storage::keys::rows::{owner_prefix, table_prefix};
 use storage::keys::schedules::{ScheduleKeys, dropped_sources};
 use storage::{Direction, KeyRange, Read};
-use types::Feature;
 use types::ids::TopicId;
 use types::schema::Table;
 
@@ -26,7 +25,6 @@ use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
-use crate::plan::unchanged::apply_version;
 
 /// The keys of a row before and after a change. A new row has no key before it, and a deleted row
 /// has none after it.
@@ -81,7 +79,7 @@ pub(in crate::plan) fn cancel_messages(
         let keys = keys_of(table, topic);
         if owner.is_none() {
             schedules::cancel_unless_scheduled(draft, keys, &[]);
-        } else if apply_version(context.snapshot())? >= Feature::ScheduledRanges.version() {
+        } else {
             draft.delete_prefix(&keys.pending(row_of(&owner_prefix(0, owner))));
         }
     }

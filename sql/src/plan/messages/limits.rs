@@ -9,7 +9,6 @@ use sql_syntax::names::check_new;
 use sql_syntax::statement::{SetMessageLimit, Statement};
 use storage::keys::message_limits as keys;
 use storage::keys::schedules::topic_of_due;
-use types::Feature;
 use types::command::{Change, Command, CommandKind};
 use types::ids::TopicId;
 use types::message_limit::CountMessages;
@@ -45,7 +44,6 @@ pub(in crate::plan) fn set(context: &Context<'_>, set: &SetMessageLimit) -> Resu
         };
         draft.put(found.key, json(&topic));
     }
-    draft.require(Feature::MessageLimits);
     let details = match set.limit {
         Some(limit) => {
             draft.put(keys::limit(id, user), json(&limit));

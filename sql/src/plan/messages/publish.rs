@@ -11,7 +11,7 @@ use types::limits::ROW_MAX_BYTES;
 use types::partition::partition_of;
 use types::schema::{PayloadMode, Role, RowOp, Topic};
 use types::value::Value;
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 use super::events::{check_message_key, priority_of, tenant_of};
 use super::topics::still_exists;
@@ -65,9 +65,6 @@ pub(in crate::plan) async fn plan_as(
     }
     let mut draft = Draft::default();
     draft.expect(still_exists(&topic));
-    if publish.tenant_at.or(publish.priority_at).is_some() {
-        draft.require(Feature::Tenants);
-    }
     draft.command(CommandKind::Publish(command::Publish { messages }));
     Ok(draft.into_plan(answer)?)
 }

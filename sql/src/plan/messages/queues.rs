@@ -14,12 +14,12 @@ use sql_functions::values::cast;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{DefineGroup, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
+use types::SqlState;
 use types::command::{ArrangeGroup, CommandKind, TendGroup};
 use types::ids::WallTimeUs;
-use types::queue::{DeadLetterTopic, FairBy, GroupOptions};
+use types::queue::{DeadLetterTopic, GroupOptions};
 use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
-use types::{Feature, SqlState};
 
 use super::groups::{end_dead_letters, name, no_group};
 use super::wake_ups;
@@ -76,16 +76,14 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
         let caps = [of.max_in_flight_per_user, of.max_in_flight_per_tenant];
         (of.ordered_by_key, of.fair_by, caps.map(|cap| cap.is_some()))
     };
-    match before.as_deref().map(layout) == Some(layout(&options)) {
-        true => draft.require(Feature::Queues),
-        false => draft.command(CommandKind::ArrangeGroup(ArrangeGroup {
+    if before.as_deref().map(layout) != Some(layout(&options)) {
+        draft.command(CommandKind::ArrangeGroup(ArrangeGroup {
             topic_id: id,
             group: group.clone(),
             partitions: topic.record.partitions,
             starts_at_end: define.creation.is_some_and(|new| new.starts_at_end),
-        })),
+        }));
     }
-    require_features(&mut draft, &options);
     let limits = |of: &GroupOptions| (of.history_seconds, of.history_max_bytes, of.cap());
     if before.is_some_and(|before| limits(&before) != limits(&options)) {
         // This applies the new limits now. An idle group may have no other command for a long time.
@@ -97,25 +95,6 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     }
     draft.audit_object(&context.session, action, &target, &group);
     Ok(draft.into_plan(Answer::done(format!("Group {group} of {target} {done}")))?)
-}
-
-/// Refuses options that an older member would ignore.
-fn require_features(draft: &mut Draft, options: &GroupOptions) {
-    if options.user_signals {
-        draft.require(Feature::Steps);
-    }
-    if options.history_seconds.is_some() || options.history_max_bytes.is_some() {
-        draft.require(Feature::History);
-    }
-    if options.max_in_flight_per_user.is_some() || options.rate_millionths.is_some() {
-        draft.require(Feature::Shares);
-    }
-    if options.max_in_flight_per_tenant.is_some() || options.fair_by() == FairBy::Tenant {
-        draft.require(Feature::Tenants);
-    }
-    if options.wake_secret.is_some() {
-        draft.require(Feature::WakeUps);
-    }
 }
 
 /// Sets all options except the dead-letter topic.

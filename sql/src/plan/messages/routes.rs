@@ -8,7 +8,7 @@ use sql_syntax::parse;
 use sql_syntax::statement::{AddSource, DropSource};
 use sqlparser::ast::Expr;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
-use types::{ErrorCode, Feature, SqlState};
+use types::{ErrorCode, SqlState};
 
 use super::{backfill, dropped_sources, schedules};
 use crate::limits::{KEY_VALUES_MAX, ROUTES_MAX};
@@ -78,12 +78,6 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
         awaits_check: false,
     };
     let mut draft = Draft::default();
-    if !route.key.is_empty() || route.deliver_at.is_some() || add.backfills {
-        draft.require(Feature::Queues);
-    }
-    if route.tenant.is_some() || route.priority.is_some() {
-        draft.require(Feature::Tenants);
-    }
     topic.has_queue_keys |= route.deliver_at.is_some();
     table.routes.push(route);
     if !topic.sources.contains(&table.id) {

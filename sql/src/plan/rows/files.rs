@@ -26,7 +26,7 @@ use types::grant::Privilege;
 use types::ids::{TableId, Version};
 use types::schema::{Role, Table};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 use super::changes::RowChange;
 use crate::limits::FILE_COPIES_MAX;
@@ -158,7 +158,6 @@ fn refer_to(
             }
             record.copied_to.push(table.id);
             draft.put(key, record.encode_to_vec());
-            draft.require(Feature::CopiedFiles);
         }
         return Ok(tables.map(|tables| (id, Copied { reference, tables })));
     }
@@ -177,7 +176,6 @@ fn refer_to(
         ..uploaded.clone()
     };
     draft.put_new(key, record.encode_to_vec());
-    draft.require(Feature::Files);
     Ok(None)
 }
 

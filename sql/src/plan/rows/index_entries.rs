@@ -276,18 +276,16 @@ impl PreparedIndex {
 
     /// Returns true if `is_wanted` returns true for the type of an expression.
     pub fn has_type(&self, is_wanted: impl Fn(DataType) -> bool) -> bool {
-        self.types().any(is_wanted)
+        self.expressions
+            .iter()
+            .map(CompiledExpr::data_type)
+            .any(is_wanted)
     }
 
     /// Returns true if a column or an expression has the type JSON.
     pub fn has_json(&self) -> bool {
         let mut values = self.values.iter();
         values.any(|(source, _)| matches!(source, Source::Json))
-    }
-
-    /// Returns the types of the expressions.
-    pub fn types(&self) -> impl Iterator<Item = DataType> {
-        self.expressions.iter().map(CompiledExpr::data_type)
     }
 
     /// Returns `UNIQUE_VIOLATION` for a row with these values.

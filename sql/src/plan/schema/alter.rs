@@ -41,7 +41,7 @@ use types::{Error, ErrorCode, SqlState};
 
 pub(in crate::plan) use self::names::rename_index;
 use super::columns::{
-    check_column, compile_default, default_value, new_column, require_defaults, set_default,
+    check_column, check_defaults, compile_default, default_value, new_column, set_default,
 };
 use super::constraints::contains_null_error;
 use super::dependents::drop_readers_of_column;
@@ -215,7 +215,7 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
     } = edit;
     relayed::check_definition(&table)?;
     draft.require_support(&table);
-    require_defaults(context, &mut draft, &table)?;
+    check_defaults(context, &table)?;
     type_users::register(context, &mut draft, &table)?;
     draft.put(found.key, json(&table));
     if progress.steps.is_empty() {

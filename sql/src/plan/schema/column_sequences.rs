@@ -16,7 +16,7 @@ use types::schema::{Column, DefaultExpr, Namespace, Role, Table};
 use types::sequence::{Sequence, SequenceOwner};
 use types::temporary::is_temporary;
 use types::value::DataType;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, json};
@@ -89,7 +89,6 @@ pub(super) fn put_new(draft: &mut Draft, sequence: &Sequence) {
     draft.put_new(key, json(sequence));
     // A transaction that was rolled back may have left a position under this name.
     draft.delete(position_key(sequence));
-    draft.require(Feature::Sequences);
 }
 
 /// Applies the options of a statement to the sequence, with PostgreSQL's rules and errors.

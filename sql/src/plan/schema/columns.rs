@@ -20,7 +20,6 @@ use types::value::{DataType, Value};
 use super::expressions::generated_text;
 use crate::limits::TABLE_EXPRESSION_MAX_BYTES;
 use crate::plan::context::{Context, invalid, no_column};
-use crate::plan::draft::Draft;
 use crate::plan::prepared::Prepared;
 use crate::plan::user_types::type_texts::{cast_type, names_user_type};
 use crate::plan::user_types::type_users::{set_type, with_namespaces};
@@ -283,18 +282,10 @@ fn literal(context: &Context<'_>, column: &Column) -> types::Result<Option<Value
         .map_err(|error| in_default(error, column))
 }
 
-/// Ensures that the plan is proposed only if all members can read the literal defaults of a table.
-/// Otherwise a leader with an older version could not write to the table.
-pub(super) fn require_defaults(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    table: &Table,
-) -> types::Result<()> {
-    let columns = table.columns.iter();
-    let defaults = columns.map(|column| literal_default(context, column));
-    let defaults: Vec<Option<Value>> = defaults.collect::<types::Result<_>>()?;
-    draft.require_values(defaults.iter().flatten());
-    Ok(())
+/// Returns an error if a literal default of a table is not a value of its column.
+pub(super) fn check_defaults(context: &Context<'_>, table: &Table) -> types::Result<()> {
+    let mut columns = table.columns.iter();
+    columns.try_for_each(|column| literal_default(context, column).map(drop))
 }
 
 impl Prepared {

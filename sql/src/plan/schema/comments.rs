@@ -14,7 +14,7 @@ use storage::keys::catalog as keys;
 use types::ids::NamespaceId;
 use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
-use types::{Error, Feature, SqlState};
+use types::{Error, SqlState};
 
 use super::{column_sequences, indexes, temporary};
 use crate::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
@@ -170,7 +170,6 @@ impl Edit<'_> {
     }
 
     fn finish(&self, mut draft: Draft, namespace: NamespaceId, target: &str) -> Result<Plan> {
-        draft.require(Feature::Comments);
         let entry = AuditEntry {
             action: ACTION,
             target,

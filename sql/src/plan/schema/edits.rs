@@ -272,8 +272,7 @@ pub(in crate::plan) fn remove_storage(draft: &mut Draft, table: &Table, id: Tabl
     draft.delete_prefix(&rows::table_prefix(id));
     draft.delete_prefix(&rows::index_table_prefix(Kind::Index, id));
     draft.delete_prefix(&rows::index_table_prefix(Kind::UniqueIndex, id));
-    // Only tables with a TTL have row times. Members with an older version do not know this kind of
-    // key, so avoid it for other tables.
+    // Only tables with a TTL have row times.
     if table.ttl_seconds.is_some() {
         draft.delete_prefix(&rows::row_time_prefix(id));
     }

@@ -9,7 +9,7 @@ use sql_catalog::failure::{Failure, Result};
 use sql_syntax::names::{QualifiedName, check_new};
 use sql_syntax::statement::{CreateFunction, DropFunction};
 use types::schema::{Namespace, Role, Table, Trigger, TriggerFunction};
-use types::{Error, Feature, SqlState};
+use types::{Error, SqlState};
 
 use crate::limits::NAMESPACE_FUNCTIONS_MAX_BYTES;
 use crate::plan::context::{Context, invalid};
@@ -67,10 +67,6 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateFunction) ->
         );
         return Err(invalid(message).into());
     }
-    draft.require(match create.raises {
-        true => Feature::RaisingTriggers,
-        false => Feature::Triggers,
-    });
     draft.expect_unchanged(&found);
     draft.put(found.key.clone(), json(&namespace));
     let target = format!("{}.{name}", namespace.name);

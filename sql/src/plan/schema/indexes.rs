@@ -21,7 +21,7 @@ use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
 use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Staleness, Table};
 use types::value::DataType;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::constraints::free_index_name;
 use super::expressions::{compile, text_in};
@@ -32,7 +32,7 @@ use crate::plan::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::{self, Large};
 use crate::plan::rows::index_entries::{IndexEntry, IndexedRow, PreparedIndex};
-use crate::plan::unchanged::{apply_version, zones_unchanged};
+use crate::plan::unchanged::zones_unchanged;
 use crate::plan::user_types::type_users;
 
 /// The name of an indexed expression in error messages.
@@ -248,7 +248,7 @@ pub(super) fn add(
     let index = definition(context, table, name, create)?;
     table.indexes.push(index);
     if table.indexes[number].method().is_some() {
-        decide_filling(context, draft, table, create)?;
+        decide_filling(context, table, create)?;
     }
     if super::zoned::uses_zones(table, &table.indexes[number])? {
         draft.expect([zones_unchanged(context.snapshot())?]);
@@ -259,15 +259,6 @@ pub(super) fn add(
         .index
         .has_type(|of| matches!(of, DataType::Numeric(_)));
     let has_interval = builder.index.has_type(|of| of == DataType::Interval);
-    let opaque = builder.index.types();
-    let opaque = opaque.filter(|of| matches!(of, DataType::Opaque(_)));
-    if let Some(version) = opaque.map(DataType::apply_version).max() {
-        // No column needs to have the type, so the definition of the table does not require this.
-        draft.require_version(version);
-    }
-    if builder.index.has_json() && table.indexes[number].has_entries() {
-        draft.require(Feature::JsonbIndexes);
-    }
     let rows = match rows {
         Some(rows) => Some(rows),
         None if !table.indexes[number].has_entries() => Some(Vec::new()),
@@ -307,21 +298,10 @@ fn has_rows(context: &Context<'_>, table: &Table) -> Result<bool> {
 }
 
 /// Decides whether the last index of a table, which is new and has a method, gets entries.
-fn decide_filling(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    table: &mut Table,
-    create: &CreateIndex,
-) -> Result<()> {
+fn decide_filling(context: &Context<'_>, table: &mut Table, create: &CreateIndex) -> Result<()> {
     let number = table.indexes.len() - 1;
     let builder = IndexBuilder::new(context, table, number)?;
-    let is_filled = builder.can_be_filled()
-        && !create.stays_empty
-        && Feature::SearchIndexes.is_in(apply_version(context.snapshot())?);
-    let mut types = builder.index.value_types.iter();
-    if is_filled || types.any(|of| table.indexes[number].may_lead(*of)) {
-        draft.require(Feature::SearchIndexes);
-    }
+    let is_filled = builder.can_be_filled() && !create.stays_empty;
     table.indexes[number].is_filled = is_filled;
     Ok(())
 }
@@ -364,8 +344,7 @@ fn definition(
     index.has_interval = index.has_numeric;
     index.has_exact_extract = index.uses_extract();
     index.has_written_json = index.uses_json_parts();
-    // Leave `order` empty where possible, because members that run an older version can maintain
-    // only indexes of columns in the default order.
+    // An empty `order` marks an index of columns in the default order.
     if index.has_texts() || create.keys.iter().any(|key| key.order.is_some()) {
         let order = create.keys.iter().map(|key| key.order.unwrap_or(ASCENDING));
         index.order = order.collect();

@@ -84,7 +84,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         .is_some()
     {
         let message = format!("namespace \"{}\" already exists", create.name);
-        // Programs for earlier releases create `public` themselves.
+        // A new cluster has `public`, and the manual says that creating it again has no effect.
         if create.if_not_exists || create.name == PUBLIC_NAMESPACE {
             return Ok(Plan::nothing(Answer::skipped(&message)));
         }

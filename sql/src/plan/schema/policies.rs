@@ -20,7 +20,7 @@ use types::command::NO_TABLE;
 use types::grant::{Grantee, Privilege};
 use types::ids::{ColumnId, TableId};
 use types::schema::{Policy, Predicate, Role, Table, Topic};
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::edits::Edits;
 use crate::limits::POLICIES_MAX;
@@ -175,7 +175,6 @@ fn store(
     }
     if let Some(topic) = &found.topic {
         type_users::refuse_named(context, &table, "the policy of a topic")?;
-        draft.require(Feature::TopicPolicies);
         let (policies, topic) = (table.policies.clone(), Topic::clone(topic));
         draft.put(found.key.clone(), json(&Topic { policies, ..topic }));
     } else {

@@ -12,9 +12,9 @@ use sql_query::definitions::names::identifier;
 use sql_syntax::statement::Reindex;
 use storage::Snapshot;
 use storage::keys::catalog as keys;
+use types::ErrorCode;
 use types::job::JobWork;
 use types::schema::{Index, Staleness, Table};
-use types::{ErrorCode, Feature};
 
 use super::indexes::{self, IndexBuilder};
 use super::temporary;
@@ -23,7 +23,7 @@ use crate::plan::draft::{Draft, Plan, exceeds_plan, json};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::{self, Large};
 use crate::plan::show;
-use crate::plan::unchanged::{apply_version, zones_unchanged};
+use crate::plan::unchanged::zones_unchanged;
 
 pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<Plan> {
     let (table, only) = match reindex {
@@ -46,7 +46,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
     if let Some(job) = found.record.jobs().next() {
         return Ok(jobs::wait_for(job));
     }
-    let unfilled = unfilled(context, &found.record)?;
+    let unfilled = unfilled(context, &found.record);
     // The rows are stored in the order of the primary key, so that has no entries.
     let is_meant = |index: &Index| {
         (index.has_entries() || unfilled.contains(&index))
@@ -61,7 +61,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
         {
             skipped(&format!(
                 "the indexes of \"{table}\" are too large for one transaction; run REINDEX outside \
-                 a transaction, once all members are upgraded"
+                 a transaction"
             ))
         }
         plan => plan,
@@ -69,14 +69,12 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
 }
 
 /// Returns the empty indexes of a table that REINDEX would fill.
-fn unfilled<'t>(context: &Context<'_>, table: &'t Table) -> Result<Vec<&'t Index>> {
-    let is_upgraded = Feature::SearchIndexes.is_in(apply_version(context.snapshot())?);
+fn unfilled<'t>(context: &Context<'_>, table: &'t Table) -> Vec<&'t Index> {
     let indexes = table.indexes.iter().enumerate().filter(|(at, index)| {
-        is_upgraded
-            && !index.has_entries()
+        !index.has_entries()
             && IndexBuilder::new(context, table, *at).is_ok_and(|of| of.can_be_filled())
     });
-    Ok(indexes.map(|(_, index)| index).collect())
+    indexes.map(|(_, index)| index).collect()
 }
 
 impl Planner {
@@ -91,7 +89,7 @@ impl Planner {
             Vec::new(),
         );
         for table in context.search_tables()? {
-            for index in unfilled(&context, &table.record)? {
+            for index in unfilled(&context, &table.record) {
                 let (namespace, name) =
                     (identifier(&table.record.namespace), identifier(&index.name));
                 names.push(format!("{namespace}.{name}"));
@@ -112,13 +110,12 @@ fn rebuilt(
     for &at in &numbers {
         let index = &mut table.indexes[at];
         if !index.has_entries() {
-            draft.require(Feature::SearchIndexes);
             draft.expect([zones_unchanged(context.snapshot())?]);
             (index.is_filled, index.staleness) = (true, Some(Staleness::Pending));
             index.has_written_json = index.uses_json_parts();
         }
     }
-    match rows_unless_job(context, &mut draft, &table, Large::of(context))? {
+    match whole::all_rows(context, &mut draft, &table, Large::of(context))? {
         Some(rows) => at_once(context, &mut draft, &mut table, &numbers, &rows)?,
         None => start_job(context, &mut draft, &mut table, &numbers)?,
     }
@@ -129,19 +126,6 @@ fn rebuilt(
     let names = names.join(", ");
     indexes::audit(context, &mut draft, "REINDEX", (&table, &names));
     Ok(draft.into_plan(Answer::done(format!("Rebuilt {names}")))?)
-}
-
-/// Same as [`whole::all_rows`], but relies on no job while some members do not know it.
-pub(super) fn rows_unless_job(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    table: &Table,
-    large: Large,
-) -> Result<Option<Vec<StoredRow>>> {
-    match Feature::StaleIndexes.is_in(apply_version(context.snapshot())?) {
-        true => whole::all_rows(context, draft, table, large),
-        false => whole::all_rows(context, draft, table, Large::AtOnce),
-    }
 }
 
 /// Replaces the entries of the indexes at these positions. `rows` are all rows of the table, which
@@ -176,7 +160,6 @@ pub(in crate::plan) fn start_job(
         ),
         _ => format!("REINDEX TABLE {}", table.qualified_name()),
     };
-    draft.require(Feature::StaleIndexes);
     let job = jobs::start(context, draft, table, statement, JobWork::RebuildIndexes)?;
     for &at in numbers {
         table.indexes[at].rebuilt_by = Some(job);

@@ -21,7 +21,7 @@ use types::ids::ColumnId;
 use types::job::{AddedKey, JobWork, Rewrite};
 use types::schema::{Column, Index, Route, Table, TableRewrite, TextLength};
 use types::value::DataType;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::check_column;
 use super::dependents::{first_obstacle, readers_of_column};
@@ -179,15 +179,8 @@ impl Retyping {
         // that the statement fails at once and not at the end of the job.
         let mut last_step = Draft::default();
         column_sequences::follow_types(context, &mut last_step, &table, self.columns())?;
-        let is_used = foreign_keys::follow_types(context, &mut last_step, &table, self.columns())?;
+        foreign_keys::follow_types(context, &mut last_step, &table, self.columns())?;
         last_step.into_plan(Answer::done(""))?;
-        // Older builds would leave the old column ids in the foreign keys.
-        if is_used || self.definition(&table).foreign_keys != table.foreign_keys {
-            draft.require(Feature::RetypedKeys);
-        }
-        if !foreign_keys::retyped_texts(context, &table, self.columns())?.is_empty() {
-            draft.require(Feature::RetypedTextKeys);
-        }
         let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
         let changes = self.columns().iter();
         let changes = changes.map(|(_, column)| {
@@ -212,11 +205,6 @@ impl Retyping {
                            the statement is too long for a job; change fewer columns at once";
             return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
         }
-        draft.require_version(match self.rewrite.added_key {
-            Some(_) => Feature::EnumsAndArrays.version(),
-            None => Feature::RetypingJobs.version(),
-        });
-        rewrite::require_zone(draft, &self.rewrite);
         let work = JobWork::Rewrite(self.rewrite);
         let job = jobs::start(context, draft, &table, statement, work)?;
         table.rewrite = Some(TableRewrite { job, storage_id });

@@ -19,15 +19,15 @@ use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Functio
 use storage::check::Fields;
 use storage::keys::Kind;
 use storage::{Batch, Snapshot};
-use types::command::{Command, CommandKind};
+use types::command::CommandKind;
 use types::ids::{ColumnId, JobId};
 use types::schema::{Index, Staleness, Table};
-use types::{ErrorCode, Feature};
 
 use super::{indexes, reindex};
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan, json};
-use crate::plan::jobs::{self, whole::Large};
+use crate::plan::jobs;
+use crate::plan::jobs::whole::{self, Large};
 use crate::plan::transaction::{Transaction, overlay};
 use crate::plan::user_types::type_texts::cast_type;
 
@@ -180,7 +180,6 @@ fn is_outdated(
 /// Removes the entries of the index at position `at`, and leaves it to a job to add them again. The
 /// caller must store the table.
 pub(in crate::plan) fn mark(draft: &mut Draft, table: &mut Table, at: usize) {
-    draft.require(Feature::StaleIndexes);
     indexes::remove_entries(draft, table, &table.indexes[at]);
     let index = &mut table.indexes[at];
     (index.staleness, index.rebuilt_by) = (Some(Staleness::Pending), None);
@@ -210,15 +209,14 @@ pub(in crate::plan) fn follow(
         ..context.session
     };
     let after = Context::new(context.planner, &read, session);
-    let mut draft = Draft::default();
+    let (mut draft, mut has_marked) = (Draft::default(), false);
     for before in tables {
-        if let Some(job) = follow_table(&after, &mut draft, statement, &before)? {
+        if let Some(job) = follow_table(&after, &mut draft, statement, &before, &mut has_marked)? {
             return Ok(jobs::wait_for(job));
         }
     }
     let rebuilds = draft.into_plan(Answer::done(""))?;
-    let is_mark = |of: &Command| matches!(of.kind, Some(CommandKind::RequireVersion(_)));
-    if rebuilds.commands.iter().any(is_mark) {
+    if has_marked {
         let notice = "an index is stale until a job has rebuilt it; system.jobs shows the result";
         plan.answer = plan.answer.with_notice(notice.to_owned());
     }
@@ -258,12 +256,14 @@ fn candidates(context: &Context<'_>, plan: &Plan) -> Result<Vec<Arc<Table>>> {
 }
 
 /// `context` has the state after the statement. Returns the job to wait for if one of the indexes
-/// is still being built, because that job would not check its first rows again.
+/// is still being built, because that job would not check its first rows again. Sets
+/// `has_marked` if it marks an index as stale.
 fn follow_table(
     context: &Context<'_>,
     draft: &mut Draft,
     statement: &Statement,
     before: &Table,
+    has_marked: &mut bool,
 ) -> Result<Option<JobId>> {
     let Some(found) = context
         .catalog()
@@ -281,11 +281,7 @@ fn follow_table(
     if outdated.is_empty() || build.is_some() {
         return Ok(build);
     }
-    let rows = match reindex::rows_unless_job(context, draft, &table, Large::Job) {
-        // The leader refuses the mark with a better error.
-        Err(Failure::Refused(error)) if error.code == ErrorCode::InvalidInput => None,
-        rows => rows?,
-    };
+    let rows = whole::all_rows(context, draft, &table, Large::Job)?;
     let mut entries = Draft::default();
     let rebuilt =
         rows.map(|rows| reindex::at_once(context, &mut entries, &mut table, &outdated, &rows));
@@ -303,9 +299,12 @@ fn follow_table(
             return Err(error.into());
         }
         Some(Err(failure @ Failure::Storage(_))) => return Err(failure),
-        _ => outdated
-            .into_iter()
-            .for_each(|at| mark(draft, &mut table, at)),
+        _ => {
+            *has_marked = true;
+            for at in outdated {
+                mark(draft, &mut table, at);
+            }
+        }
     }
     draft.put(found.key, json(&table));
     Ok(None)

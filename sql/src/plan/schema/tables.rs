@@ -11,7 +11,7 @@ use types::limits::COLUMNS_MAX;
 use types::schema::{AccessLevel, Column, Index, KeyComments, Namespace, Table, TableKind};
 use types::{Error, ErrorCode, SqlState};
 
-use super::columns::{new_column, require_defaults};
+use super::columns::{check_defaults, new_column};
 use super::constraints::{self, index_name};
 use super::dependents::{drop_with_dependents, named};
 use super::edits::Edits;
@@ -72,7 +72,7 @@ pub(super) fn create_in(
     }
     likes::copy_comments(context, like_clauses, &mut table)?;
     draft.require_support(&table);
-    require_defaults(context, &mut draft, &table)?;
+    check_defaults(context, &table)?;
     type_users::register(context, &mut draft, &table)?;
     draft.put_new(name_key, id.to_be_bytes().to_vec());
     draft.put_new(keys::table_version(id, table.schema_version), json(&table));

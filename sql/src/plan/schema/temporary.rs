@@ -25,7 +25,7 @@ use types::schema::{Namespace, Role, Table};
 use types::temporary::{
     FIRST_TEMPORARY_ID, OnCommit, TEMPORARY_IDS, TemporarySession, is_temporary,
 };
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::dependents::drop_with_dependents;
 use super::edits::{Edits, remove_storage};
@@ -261,7 +261,6 @@ impl Planner {
             comment: None,
         };
         let mut draft = Draft::default();
-        draft.require(Feature::EnumsAndArrays);
         draft.put_new(keys::namespace(&name), json(&namespace));
         draft.put_new(keys::temporary_namespace(id), index.to_be_bytes().to_vec());
         Ok((name, draft.into_plan(Answer::done(""))?))

@@ -1,7 +1,6 @@
 //! Tests the checks and actions of foreign keys, also with concurrent writes.
 
 use types::ErrorCode;
-use types::command::{CommandKind, RequireVersion};
 
 use super::fixture::{Database, assert_error};
 
@@ -467,15 +466,6 @@ fn a_job_checks_the_references_of_a_large_table() {
     assert_eq!(database.plan("root", delete).unwrap().job, plan.job);
     database.ok("root", delete);
     assert_eq!(children(&database), "11|1 12|1 21|2 31|");
-}
-
-#[test]
-fn match_full_requires_that_all_members_enforce_it() {
-    let database = family("");
-    database.others();
-    database.ok("root", "CREATE TABLE d (pid INT REFERENCES p MATCH FULL)");
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 8 });
-    assert!(database.others().contains(&required));
 }
 
 #[test]

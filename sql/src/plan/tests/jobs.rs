@@ -8,11 +8,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::Engine;
 use storage::keys::Kind;
+use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::JobId;
 use types::job::JobState;
 use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX};
-use types::{ErrorCode, Feature};
 
 use super::fixture::{Database, assert_error};
 use crate::limits::JOBS_ENDED_MAX;
@@ -602,8 +602,6 @@ fn a_backfill_sends_nothing_until_it_has_checked_its_rows() {
 
 #[test]
 fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
-    use prost::Message;
-
     let database = large();
     database.ok(
         "root",
@@ -620,18 +618,6 @@ fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
     damage.put(whole[ROWS].0.clone(), whole[ROWS + 1].1.clone());
     let damage = damage.into_plan(crate::Answer::done("")).unwrap();
     database.apply(&[], &damage.commands).unwrap();
-    let time = types::state_time::StateTime {
-        wall_time: 0,
-        apply_version: Feature::StaleIndexes.version(),
-    };
-    let (key, value) = (storage::keys::meta::applied(), time.encode_to_vec());
-    database
-        .storage
-        .write(
-            &[storage::Op::Put { key, value }],
-            storage::Durability::Flushed,
-        )
-        .unwrap();
 
     let job = start(&database, "REINDEX TABLE t");
     let refused = database.run("root", "INSERT INTO t VALUES (-1, 'a7')");

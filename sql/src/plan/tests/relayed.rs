@@ -7,11 +7,11 @@ use sql_catalog::locks::{OtherLocks, RowLocks};
 use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, catalog, rows};
 use storage::{Batch, Engine};
-use types::command::{Command, CommandKind, RelayedRow, RequireVersion};
+use types::command::{Command, CommandKind, RelayedRow};
 use types::ids::Version;
 use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
 use types::value::Value;
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::fixture::{Database, NOW, assert_error, rows_of, text};
 use crate::limits::RELAYED_ROW_MAX_BYTES;
@@ -76,14 +76,8 @@ fn assert_unsupported(error: &Error, statement: &str, part: &str) {
 }
 
 #[test]
-fn the_definition_needs_a_ttl_and_the_newest_version() {
+fn the_definition_needs_a_ttl() {
     let database = database();
-    let create = format!("CREATE USER TABLE new (id INT) {IN_MEMORY}");
-    let required = CommandKind::RequireVersion(RequireVersion {
-        apply_version: Feature::MemoryTables.version(),
-    });
-    let commands = database.plan("root", &create).unwrap().commands;
-    assert!(commands.contains(&required.into()));
     for (options, part) in [
         ("durable = false", "add TTL_SECONDS"),
         ("durable = 'maybe'", "true or false"),

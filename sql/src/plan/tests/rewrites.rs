@@ -8,13 +8,11 @@ use sql_catalog::work;
 use sql_functions::time_zone::TimeZone;
 use storage::keys::{Kind, rows as keys};
 use storage::{Engine, Snapshot};
-use types::command::{CommandKind, RequireVersion};
+use types::ErrorCode;
 use types::ids::JobId;
-use types::interval::Interval;
 use types::job::JobState;
 use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 use types::value::Value;
-use types::{ErrorCode, Feature};
 
 use super::fixture::{Database, NOW, assert_error, text};
 
@@ -175,20 +173,6 @@ fn a_job_keeps_the_types_that_parameters_carry() {
 }
 
 #[test]
-fn a_job_requires_that_all_members_can_read_its_parameters() {
-    let database = large();
-    let day = Value::Interval(Interval {
-        days: 1,
-        ..Interval::default()
-    });
-    let updated = database.run_with("root", "UPDATE t SET wide = $1::text", &[day]);
-    updated.expect("a job changes the rows");
-    let apply_version = Feature::Intervals.version();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version });
-    assert!(database.others().contains(&required));
-}
-
-#[test]
 fn a_job_uses_the_time_zone_of_the_session() {
     let database = large();
     let job = {
@@ -199,9 +183,6 @@ fn a_job_uses_the_time_zone_of_the_session() {
             "UPDATE t SET wide = wide || '2024-07-01'::timestamptz",
         )
     };
-    let apply_version = Feature::ZonesOfJobs.version();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version });
-    assert!(database.others().contains(&required));
     database.end_job(job).unwrap();
     assert_eq!(
         one(&database, "SELECT right(wide, 22) FROM t WHERE id = 7"),

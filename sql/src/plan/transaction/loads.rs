@@ -19,7 +19,6 @@ use sql_catalog::unexpected::Reason;
 use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{Direction, KeyRange, Snapshot};
-use types::Feature;
 use types::command::{Change, Command, CommandKind, Expectation, Write};
 use types::grant::Privilege;
 use types::ids::{JobId, TableId};
@@ -170,7 +169,6 @@ impl Planner {
         }
         let statement = format!("COPY {} FROM STDIN WITH (FREEZE)", table.qualified_name());
         let mut draft = Draft::default();
-        draft.require(Feature::EnumsAndArrays);
         let job = jobs::start(&context, &mut draft, &table, statement, work)?;
         let plan = lookups.complete(draft.into_plan(Answer::done(""))?)?;
         Ok(Some((plan, Load { job })))

@@ -12,10 +12,10 @@ use sql_syntax::statement::{
     AlterComposite, AttributeChange, AttributeDefinition, CreateComposite,
 };
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::limits::COLUMNS_MAX;
 use types::schema::{Column, Role};
 use types::user_type::{Attribute, Composite, TypeRecord, UserType};
-use types::{Feature, SqlState};
 
 use super::enum_types::{altered, described};
 use super::type_texts::part_with;
@@ -46,7 +46,6 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateComposite) -
     }
     let definition = checked(context, composite)?;
     let qualified = definition.qualified_name();
-    draft.require(Feature::Composites);
     put_new(context, &mut draft, namespace, definition);
     draft.audit_object(&context.session, "CREATE TYPE", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} created")))?)
@@ -111,11 +110,6 @@ fn attribute(
     let (data_type, name) = type_users::resolve(context, declared.data_type, written, |other| {
         other.id() != of.id
     })?;
-    // A build that does not know the type of a field cannot read the record.
-    let apply_version = data_type.apply_version();
-    if apply_version > Feature::Composites.version() {
-        draft.require_version(apply_version);
-    }
     let mut user_type = None;
     if let Some(name) = name {
         if let Some(mut column) = type_users::as_built_in(context, column_of(data_type), name)? {

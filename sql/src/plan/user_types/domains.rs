@@ -21,7 +21,7 @@ use types::limits::ROWS_AT_ONCE_MAX;
 use types::schema::{Check, DefaultExpr, Role, Table};
 use types::user_type::{Composite, Domain, TypeRecord, UserType};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Feature, SqlState};
+use types::{Error, ErrorCode, SqlState};
 
 use super::enum_types::{self, described};
 use super::type_texts::{names_user_type, part_with};
@@ -74,11 +74,6 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateDomain) -> R
     }
     check_expressions(context, &domain)?;
     compile_new(context, &domain)?;
-    draft.require_version(
-        Feature::Domains
-            .version()
-            .max(domain.value.data_type.apply_version()),
-    );
     let definition = UserType::Domain(Arc::new(domain));
     let qualified = definition.qualified_name();
     put_new(context, &mut draft, namespace, definition);

@@ -12,12 +12,12 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{AlterType, CreateType, DropObject, LabelPlace, TypeAlteration};
 use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::enum_type::EnumType;
 use types::limits::ENUM_LABELS_MAX;
 use types::schema::{DefaultExpr, Policy, Role, Table};
 use types::user_type::{Composite, TypeRecord, UserType};
 use types::value::Value;
-use types::{Feature, SqlState};
 
 use super::type_texts::{part_with, search};
 use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
@@ -47,7 +47,6 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateType) -> Res
     }
     let definition = UserType::Enum(Arc::new(definition));
     let qualified = definition.qualified_name();
-    draft.require(Feature::EnumsAndArrays);
     put_new(context, &mut draft, namespace, definition);
     draft.audit_object(&context.session, "CREATE TYPE", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} created")))?)

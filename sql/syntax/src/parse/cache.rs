@@ -37,8 +37,6 @@ pub struct ParsedText {
     pub statements: Parsed,
     /// Their memory, in bytes.
     pub bytes: usize,
-    /// True if earlier releases refuse the text for its number of operators or parameters.
-    pub is_long: bool,
 }
 
 impl ParsedText {
@@ -48,13 +46,11 @@ impl ParsedText {
     /// Those of [`super::parse`].
     pub fn new(text: &str) -> types::Result<ParsedText> {
         let before = heap::held();
-        let (statements, is_long) = super::depth::noting_long(|| super::parse(text));
-        let statements: Parsed = statements?.into();
+        let statements: Parsed = super::parse(text)?.into();
         let held = heap::held().wrapping_sub(before);
         Ok(ParsedText {
             statements,
             bytes: usize::try_from(held).unwrap_or(0),
-            is_long,
         })
     }
 }

@@ -8,7 +8,6 @@ use types::limits::PARAM_TYPE_MAX_BYTES;
 use types::value::DataType;
 
 use super::param_places::{Place, places};
-use crate::names::DECLARED_PARAM;
 use crate::param::{DeclaredType, TypeText};
 
 /// Returns the types that the parameters of a statement must carry, by position. `declared` has the
@@ -47,25 +46,6 @@ pub fn declared_params(
         }
     }
     found
-}
-
-/// Returns a statement with casts to the types that `declared` returns for the positions of its
-/// parameters. This is for members with an apply version below 11, whose parameters carry no types.
-pub fn with_casts<'a>(text: &str, declared: impl Fn(usize) -> Option<&'a TypeText>) -> String {
-    let (mut typed, mut copied) = (String::new(), 0);
-    for place in places(text) {
-        if let Some(of) = declared(place.number - 1) {
-            typed.push_str(&text[copied..place.bytes.start]);
-            let cast = format!("{DECLARED_PARAM}{}::{of} ", place.number);
-            typed.push_str(&if place.has_subscript {
-                format!("({cast})")
-            } else {
-                cast
-            });
-            copied = place.bytes.end;
-        }
-    }
-    typed + &text[copied..]
 }
 
 /// Where a parameter needs its type. An unnecessary one can keep a statement from being run without
@@ -143,27 +123,19 @@ mod tests {
             })
         });
         let with_types = |text: &str| {
-            let found = declared_params(text, &declared, false);
-            with_casts(text, |at| found.get(&at))
+            let found = declared_params(text, &declared, false).into_iter();
+            Vec::from_iter(found.map(|(at, of)| format!("${} {of}", at + 1)))
         };
         for (text, typed) in [
-            ("SELECT 'é$1', $1<<$3", "SELECT 'é$1', $01::BIGINT <<$3"),
-            ("SELECT f(1,\n$1), $4", "SELECT f(1,\n$01::BIGINT ), $4"),
-            (
-                "SELECT CAST($1 << 40 AS TEXT)",
-                "SELECT CAST($01::BIGINT  << 40 AS TEXT)",
-            ),
-            (
-                "SELECT f(($1)), ARRAY[1, $1]",
-                "SELECT f(($01::BIGINT )), ARRAY[1, $01::BIGINT ]",
-            ),
-            (
-                "SELECT $4::int[], f($4)",
-                "SELECT $04::int[] ::int[], f($04::int[] )",
-            ),
-            ("SELECT $2[1], $2", "SELECT ($02::DATE[] )[1], $02::DATE[] "),
+            ("SELECT 'é$1', $1<<$3", "$1 BIGINT"),
+            ("SELECT f(1,\n$1), $4", "$1 BIGINT"),
+            ("SELECT CAST($1 << 40 AS TEXT)", "$1 BIGINT"),
+            ("SELECT f(($1))", "$1 BIGINT"),
+            ("SELECT ARRAY[1, $1]", "$1 BIGINT"),
+            ("SELECT $4::int[], f($4)", "$4 int[]"),
+            ("SELECT $2[1], $2", "$2 DATE[]"),
         ] {
-            assert_eq!(with_types(text), typed);
+            assert_eq!(with_types(text), [typed], "{text}");
         }
         for text in [
             "INSERT INTO t VALUES ($1, f(1), $1), ($1, $3, $1)",
@@ -173,7 +145,7 @@ mod tests {
             "SELECT $1, 'open",
             "SELECT $3::text[], f($3)",
         ] {
-            assert_eq!(with_types(text), text);
+            assert!(with_types(text).is_empty(), "{text}");
         }
     }
 }

@@ -9,34 +9,16 @@
 //! EXPLAIN`, so they are limited here.
 //!
 //! A text whose chains are too long gets a second chance after [`lists`] has made them shallow.
-//! Releases before version 14 of apply refuse such a text, which is called long here.
 
 mod lists;
 
-use std::cell::Cell;
-
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
-use types::limits::{
-    BATCH_PARAMS_MAX, SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_SET_OPERATIONS_MAX,
-};
+use types::limits::{SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_SET_OPERATIONS_MAX};
 use types::{Error, Result};
 
 use super::tokens::invalid;
 use crate::limits::{SQL_CHAIN_MAX, SQL_LONG_TOKENS_MAX, SQL_QUERIES_MAX};
-use crate::statement::param_number;
-
-thread_local! {
-    /// Set by each long text. A statement can contain other texts, such as the body of a function.
-    static WAS_LONG: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns the result of `parse`, and true if it has read a long text, or one with more parameters
-/// than earlier releases accept.
-pub(super) fn noting_long<T>(parse: impl FnOnce() -> T) -> (T, bool) {
-    WAS_LONG.set(false);
-    (parse(), WAS_LONG.get())
-}
 
 /// The state of an open bracket, or of the part of the statement outside of all brackets.
 #[derive(Default)]
@@ -71,17 +53,9 @@ impl Level {
 /// Returns the tokens to parse. Refuses a text whose syntax tree could be too deep for a thread's
 /// stack.
 pub(super) fn checked(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
-    let is_high = |of: &TokenWithSpan| match &of.token {
-        Token::Placeholder(name) => param_number(name).is_ok_and(|at| at > BATCH_PARAMS_MAX),
-        _ => false,
-    };
-    if tokens.iter().any(is_high) {
-        WAS_LONG.set(true);
-    }
     if check(&tokens, |_| true).is_ok() {
         return Ok(tokens);
     }
-    WAS_LONG.set(true);
     let mut counted = tokens.iter().filter(|of| !is_punctuation(&of.token));
     if let Some(excess) = counted.nth(SQL_LONG_TOKENS_MAX) {
         let message = format!(

@@ -14,7 +14,7 @@ use super::column_sequences::{called_sequence, calls, is_named};
 use super::no_effect::owner;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::names::{QualifiedName, is_built_in_type};
-use crate::statement::{CreateFunction, DoStep, DropFunction, OwnedKind, Statement};
+use crate::statement::{CreateFunction, DropFunction, OwnedKind, Statement};
 use crate::visitors::visit_expressions_mut;
 
 /// Options that change nothing for the function of a trigger.
@@ -77,11 +77,9 @@ pub(super) fn create(tokens: &mut Tokens<'_>, or_replace: bool) -> Result<Statem
     }
     let is_own = |name: &String| !["", "pg_catalog", "pg_temp"].contains(&name.as_str());
     let has_names = || block.expressions().into_iter().any(needs_path);
-    let mut steps = block.all_steps().into_iter();
     Ok(Statement::CreateFunction(Box::new(CreateFunction {
         name,
         or_replace,
-        raises: steps.any(|step| matches!(step, DoStep::Raise(_))),
         searched_first: path.into_iter().find(is_own).filter(|_| has_names()),
         body,
     })))

@@ -2,14 +2,12 @@
 //! whether their types matter there. This is much faster than planning the statement.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use super::dialect::BoundedDialect;
 use super::quoted_names;
-use super::split::Offsets;
 use crate::statement::param_number;
 
 /// Every statement whose parameters can be in expressions contains one of these words.
@@ -26,8 +24,6 @@ const WITH_EXPRESSIONS: [Keyword; 6] = [
 pub(super) struct Place {
     /// Number of the parameter, from 1.
     pub number: usize,
-    /// Its bytes in the text.
-    pub bytes: Range<usize>,
     /// True if the statement casts it here.
     pub is_cast: bool,
     /// The type after it, if that is a simple cast to an array, such as `::int[]`.
@@ -36,8 +32,6 @@ pub(super) struct Place {
     pub is_compared: bool,
     /// True if it may be an operand of AND, OR or NOT, or a whole condition.
     pub is_near_logic: bool,
-    /// True if a subscript follows.
-    pub has_subscript: bool,
 }
 
 /// How a statement uses one parameter, in all its places.
@@ -93,7 +87,7 @@ pub(super) fn places(text: &str) -> Vec<Place> {
         return Vec::new();
     }
     let token = |at: usize| tokens.get(at).map_or(&Token::EOF, |token| &token.token);
-    let (mut places, mut offsets) = (Vec::new(), Offsets::new(text));
+    let mut places = Vec::new();
     // For each open parenthesis or bracket, the token before it.
     let mut open = Vec::new();
     for (at, current) in tokens.iter().enumerate() {
@@ -106,7 +100,6 @@ pub(super) fn places(text: &str) -> Vec<Place> {
                 let is_alone = is_first && *after == Token::RParen;
                 let logic = [AND, NOT, ON, OR, WHERE];
                 let is_in_cast = is_first && open.last().is_some_and(|of| is_word(of, &[CAST]));
-                let bytes = offsets.of(current.span.start)..offsets.of(current.span.end);
                 let array_type = match [1, 2, 3, 4].map(|next| token(at + next)) {
                     [
                         Token::DoubleColon,
@@ -118,14 +111,12 @@ pub(super) fn places(text: &str) -> Vec<Place> {
                 };
                 places.push(Place {
                     number,
-                    bytes,
                     array_type,
                     is_cast: *after == Token::DoubleColon || (is_in_cast && is_word(after, &[AS])),
                     is_compared: is_compared(before, after, open.last()),
                     is_near_logic: is_word(before, &logic)
                         || (is_first && is_word(after, &[AND, IS, OR]))
                         || (is_alone && open.last().is_some_and(|of| is_word(of, &logic))),
-                    has_subscript: *after == Token::LBracket,
                 });
             }
             _ => {}

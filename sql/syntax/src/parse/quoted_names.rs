@@ -54,8 +54,7 @@ enum Within {
 }
 
 /// Removes the quotes around `pg_catalog`, and around built-in names in expressions and queries.
-/// Returns true if nodes without [`types::Feature::NewExpressions`] may not know a spelling.
-pub(super) fn unquote(tokens: &mut [TokenWithSpan]) -> bool {
+pub(super) fn unquote(tokens: &mut [TokenWithSpan]) {
     let is_relevant = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_some() => {
             is_type(&word.value) || is_in_from(&token.token)
@@ -63,25 +62,20 @@ pub(super) fn unquote(tokens: &mut [TokenWithSpan]) -> bool {
         _ => false,
     };
     if !(tokens.iter()).any(|token| is_relevant(token) || is_named(&token.token, PG_CATALOG)) {
-        return false;
+        return;
     }
     let code = tokens.iter_mut().map(|token| &mut token.token);
     let mut code = Vec::from_iter(code.filter(|token| !matches!(token, Token::Whitespace(_))));
-    let mut is_new = false;
     for at in places(&code) {
-        is_new |= unquote_type(&mut code[at..]);
+        unquote_type(&mut code[at..]);
     }
     for at in 0..code.len() {
-        is_new |= match &mut code[at..] {
-            // The name is a symbol in `OPERATOR("pg_catalog".+)`.
-            [schema, Token::Period, name, ..] if is_named(schema, PG_CATALOG) => {
-                remove_quotes(schema) && !matches!(name, Token::Word(_))
-            }
+        match &mut code[at..] {
+            [schema, Token::Period, _, ..] if is_named(schema, PG_CATALOG) => remove_quotes(schema),
             [name, Token::LParen, ..] if is_in_from(name) => remove_quotes(name),
-            _ => false,
-        };
+            _ => {}
+        }
     }
-    is_new
 }
 
 /// Returns true for the functions that sqlparser or DataFusion recognise only without quotes.
@@ -133,42 +127,29 @@ fn places(code: &[&mut Token]) -> Vec<usize> {
     places
 }
 
-/// Gives the type at the start of `code` its plain name, if it is built in. Returns the same as
-/// [`unquote`].
-fn unquote_type(code: &mut [&mut Token]) -> bool {
+/// Gives the type at the start of `code` its plain name, if it is built in.
+fn unquote_type(code: &mut [&mut Token]) {
     // In PostgreSQL, the number after a quoted INTERVAL is a mask of fields, and not a precision.
     if let [Token::Word(name), Token::LParen, ..]
     | [_, Token::Period, Token::Word(name), Token::LParen, ..] = code
         && name.value == "interval"
     {
-        return false;
+        return;
     }
     match code {
-        [schema, dot @ Token::Period, name, rest @ ..] => {
-            if !is_named(schema, PG_CATALOG) || !names_type(name) {
-                return false;
+        [schema, dot @ Token::Period, name, ..] => {
+            if is_named(schema, PG_CATALOG) && names_type(name) {
+                remove_quotes(name);
+                **schema = Token::Whitespace(Whitespace::Space);
+                **dot = Token::Whitespace(Whitespace::Space);
             }
-            let had_quotes = remove_quotes(name);
-            let next = rest.first();
-            let goes_on = next.is_some_and(|of| **of == Token::LParen || string_of(of).is_some());
-            **schema = Token::Whitespace(Whitespace::Space);
-            **dot = Token::Whitespace(Whitespace::Space);
-            had_quotes || goes_on
         }
         // A type of a user can have such a name, so the planner decides.
         [Token::Word(word), rest @ ..]
             if NOT_RESERVED.contains(&word.value.as_str())
-                && rest.first().is_none_or(|next| string_of(next).is_none()) =>
-        {
-            word.quote_style.is_some()
-        }
-        [name, rest @ ..] => {
-            // Releases accept these quotes in casts.
-            let is_known = (is_named(name, "regclass") || is_named(name, "vector"))
-                && rest.first().is_none_or(|next| string_of(next).is_none());
-            names_type(name) && remove_quotes(name) && !is_known
-        }
-        [] => false,
+                && rest.first().is_none_or(|next| string_of(next).is_none()) => {}
+        [name, ..] if names_type(name) => remove_quotes(name),
+        _ => {}
     }
 }
 
@@ -198,12 +179,10 @@ fn is_keyword(token: &Token, keyword: Keyword) -> bool {
     matches!(token, Token::Word(word) if word.keyword == keyword)
 }
 
-/// Returns true if the word had quotes.
-fn remove_quotes(token: &mut Token) -> bool {
-    let plain = match token {
-        Token::Word(word) if word.quote_style.is_some() => Token::make_word(&word.value, None),
-        _ => return false,
-    };
-    *token = plain;
-    true
+fn remove_quotes(token: &mut Token) {
+    if let Token::Word(word) = token
+        && word.quote_style.is_some()
+    {
+        *token = Token::make_word(&word.value, None);
+    }
 }

@@ -11,8 +11,6 @@ pub struct CreateFunction {
     pub name: QualifiedName,
     /// True for OR REPLACE.
     pub or_replace: bool,
-    /// True if the block contains RAISE.
-    pub raises: bool,
     /// The first namespace in `SET search_path`, if the block has names that depend on the path.
     pub searched_first: Option<String>,
     /// The block, which [`crate::parse::function_body`] accepts.

@@ -23,11 +23,8 @@ use crate::groups::record::{self, Cursor};
 use crate::groups::{demand, partition};
 
 /// Returns the commands that repair all groups, in entries with this version of apply.
-pub fn commands(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
+pub fn commands(read: &dyn Read) -> storage::Result<Vec<TendGroup>> {
     let mut commands = Vec::new();
-    if !Feature::RepairedOptions.is_in(apply_version) {
-        return Ok(commands);
-    }
     for (topic_id, group, options) in options::all(read, None)? {
         if !has_index(read, topic_id, &group)? || lost_topic(read, topic_id, &options)?.is_some() {
             commands.push(TendGroup {

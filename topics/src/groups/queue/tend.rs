@@ -46,7 +46,7 @@ pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage
 
 /// Returns the commands that bring the records of older versions of apply up to this version.
 pub fn unrepaired(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
-    let mut commands = repair::commands(read, apply_version)?;
+    let mut commands = repair::commands(read)?;
     if Feature::DeadJobs.is_in(apply_version) && !adoption::is_complete(read)? {
         commands.push(TendGroup::default());
     }

@@ -1,6 +1,5 @@
 //! The type REGCONFIG, which names the rules that turn words into lexemes.
 
-use crate::Feature;
 use crate::opaque::Definition;
 
 /// A text search configuration. Its number is the only byte of a REGCONFIG.
@@ -43,7 +42,6 @@ fn find_config(is_meant: impl Fn(&str, u32) -> bool) -> Option<Vec<u8>> {
 /// The name of a [`Config`].
 pub const REGCONFIG: Definition = Definition {
     number: 8,
-    apply_version: Feature::TextSearch.version(),
     sql: "REGCONFIG",
     postgres: "regconfig",
     oid: 3734,

@@ -10,7 +10,6 @@ use bytes::Buf;
 use super::Invalid;
 use super::lexemes::{self, WEIGHTS};
 use super::query_syntax::{self, Dialect};
-use crate::Feature;
 use crate::limits::{
     LEXEME_DISTANCE_MAX, LEXEME_MAX_BYTES, SEARCH_VALUE_MAX_BYTES, TSQUERY_NODES_MAX,
 };
@@ -29,7 +28,6 @@ const TOO_FAR: Invalid = Invalid::Limit(
 /// A condition on the lexemes of a document.
 pub const TSQUERY: Definition = Definition {
     number: 7,
-    apply_version: Feature::TextSearch.version(),
     sql: "TSQUERY",
     postgres: "tsquery",
     oid: 3615,

@@ -11,7 +11,6 @@ use bytes::Buf;
 
 use super::Invalid;
 use super::lexemes::{self, WEIGHTS};
-use crate::Feature;
 use crate::limits::{
     LEXEME_MAX_BYTES, LEXEME_POSITION_MAX, LEXEME_POSITIONS_MAX, SEARCH_VALUE_MAX_BYTES,
 };
@@ -26,7 +25,6 @@ const SYNTAX: Invalid = Invalid::Syntax("syntax error in tsvector");
 /// A document that is prepared for searches.
 pub const TSVECTOR: Definition = Definition {
     number: 6,
-    apply_version: Feature::TextSearch.version(),
     sql: "TSVECTOR",
     postgres: "tsvector",
     oid: 3614,

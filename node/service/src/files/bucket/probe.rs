@@ -9,7 +9,7 @@ use storage::{Read, file_copies};
 use types::command::{Command, CommandKind};
 use types::files_to::{FilesTo, Place};
 use types::ids::NodeId;
-use types::{Error, ErrorCode, Feature, Result};
+use types::{Error, ErrorCode, Result};
 
 use super::{BUCKET_TIMEOUT, Buckets, PROBE_PREFIX, SIGN, unavailable};
 use crate::files::NODE;
@@ -36,14 +36,9 @@ impl Buckets {
     /// Lets each member probe a place, and then creates it.
     ///
     /// # Errors
-    /// `INVALID_INPUT` with the first member that fails, and `CONFLICT` during an upgrade.
+    /// `INVALID_INPUT` with the first member that fails.
     pub(crate) async fn prepare(&self, consensus: &Consensus, place: &Place) -> Result<()> {
         let raft = consensus.raft();
-        if !raft.supports(Feature::FilesTo) {
-            let message = "files_to cannot be set until all members are upgraded";
-            let error = Error::new(ErrorCode::Conflict, message);
-            return Err(error.because(types::ErrorReason::UpgradePending));
-        }
         let refused = |node: NodeId, error: Error| {
             let message = format!("node {node} cannot use {}: {}", place.url, error.message);
             Error::new(ErrorCode::InvalidInput, message)

@@ -124,15 +124,7 @@ impl SqlService {
                 ..Envelope::default()
             };
             let proposed = self.consensus.propose(envelope, call.deadline.at()).await;
-            let outcome = match proposed.map_err(hidden) {
-                Ok((_, outcome)) => outcome,
-                // During an upgrade, some members do not know this kind of job. The rows are then
-                // part of the transaction.
-                Err(CallFailure::Error(error)) if error.code == ErrorCode::Conflict => {
-                    return Ok(None);
-                }
-                Err(failure) => return Err(failure),
-            };
+            let (_, outcome) = proposed.map_err(hidden)?;
             match outcome {
                 Outcome::Applied(_) => {}
                 // Another job has started at the same time.

@@ -5,7 +5,7 @@
 
 use sql::Round;
 use types::ids::TableId;
-use types::{Error, ErrorCode, Feature, Result, SqlState};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::changes::UnitChanges;
 use super::{Committer, Unit};
@@ -38,8 +38,7 @@ impl Committer<'_, '_> {
             return Ok(Err(Need::Tables(tables)));
         }
         let replaces_job = first.replaces_job;
-        let version = self.cx.service.consensus.raft().common_apply_version();
-        if replaces_job && (self.conflicts > 1 || version < Some(Feature::Staging.version())) {
+        if replaces_job && self.conflicts > 1 {
             return Ok(Err(Need::Job));
         }
         let locks = unit.commits && (!replaces_job || self.conflicts > 0);

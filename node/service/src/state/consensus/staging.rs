@@ -11,10 +11,10 @@ use storage::KeyRange;
 use storage::keys::{Kind, staged as keys};
 use tokio::task::block_in_place;
 use types::command::{
-    Change, Command, CommandKind, DeleteRange, Envelope, RequireVersion, Staged, Write,
+    APPLY_VERSION_MIN, Change, CommandKind, DeleteRange, Envelope, RequireVersion, Staged, Write,
 };
 use types::ids::Term;
-use types::{Error, ErrorCode, Feature};
+use types::{Error, ErrorCode};
 
 use super::{Consensus, disk_full, malformed};
 use crate::limits::{ENVELOPE_MAX_BYTES, LARGE_REMOVAL_SPACE_FACTOR, STAGED_PIECE_BYTES};
@@ -100,8 +100,7 @@ impl Consensus {
             staged_bytes: 0,
         };
         let mut parts = spill.iter().flat_map(Spill::parts).chain([Ok(last)]);
-        let (mut number, mut files, mut version) =
-            (0, Write::default(), Feature::Staging.version());
+        let (mut number, mut files, mut version) = (0, Write::default(), APPLY_VERSION_MIN);
         while let Some(part) = block_in_place(|| parts.next()) {
             let mut part = self.stored(part)?;
             block_in_place(|| raft::apply::check_form(&part)).map_err(|error| malformed(&error))?;
@@ -134,7 +133,10 @@ impl Consensus {
             number += 1;
         }
         envelope.staged = Some(Staged { id, parts: number });
-        envelope.commands = vec![require(version), CommandKind::Write(files).into()];
+        let required = CommandKind::RequireVersion(RequireVersion {
+            apply_version: version,
+        });
+        envelope.commands = vec![required.into(), CommandKind::Write(files).into()];
         if envelope.encoded_len() > ENVELOPE_MAX_BYTES {
             let message = "the transaction adds or copies too many files; split it";
             return Err(CallFailure::new(ErrorCode::ValueTooLarge, message));
@@ -154,17 +156,10 @@ fn take_files(part: &mut Envelope, files: &mut Vec<Change>) {
     }
 }
 
-fn require(apply_version: u32) -> Command {
-    CommandKind::RequireVersion(RequireVersion { apply_version }).into()
-}
-
 fn writing(term: Term, write: Write) -> Envelope {
     Envelope {
         term,
-        commands: vec![
-            require(Feature::Staging.version()),
-            CommandKind::Write(write).into(),
-        ],
+        commands: vec![CommandKind::Write(write).into()],
         ..Envelope::default()
     }
 }

@@ -130,8 +130,6 @@ impl<'a> Edit<'a> {
             return Ok(());
         };
         let writer = self.writer()?;
-        let values = rows.iter().flat_map(|row| &row.values);
-        self.draft.require_values(values);
         let (mut bytes, mut written) = (0, Vec::new());
         for stored in &rows {
             let written_at = row::written_at(&stored.row).unwrap_or_default();

@@ -5,8 +5,7 @@ use sql_syntax::names::fold;
 use sql_syntax::statement::TypeChange;
 use sqlparser::ast::{CharacterLength, DataType as SqlType, Expr};
 use storage::keys::catalog as keys;
-use types::Feature;
-use types::schema::{Column, Index, SECOND_DIGITS_MAX, TextLength};
+use types::schema::{Column, SECOND_DIGITS_MAX, TextLength};
 use types::value::DataType;
 
 use super::Edit;
@@ -67,12 +66,6 @@ impl Edit<'_> {
         // Register the new types now, because a job stores the new definition only at its end.
         type_users::register(self.context, &mut self.draft, &after)?;
         self.draft.require_support(&after);
-        // An indexed expression may get the type JSON, which the definition does not show.
-        let mut retyped = retyping.rewrite.retyped.iter();
-        let is_computed = |index: &Index| index.has_entries() && !index.expressions.is_empty();
-        if retyped.any(|(_, column)| column.is_jsonb) && after.indexes.iter().any(is_computed) {
-            self.draft.require(Feature::JsonbIndexes);
-        }
         let before = std::mem::replace(&mut self.table, after);
         self.check_routes(|part| {
             format!(

@@ -3,8 +3,7 @@
 use sql_catalog::work;
 use storage::keys::{Kind, rows as keys};
 use types::ErrorCode;
-use types::command::{Command, CommandKind, RequireVersion};
-use types::limits::{ROWS_AT_ONCE_MAX, STATEMENT_INLINE_STEPS};
+use types::limits::STATEMENT_INLINE_STEPS;
 
 use crate::plan::tests::fixture::{Database, assert_error};
 
@@ -261,20 +260,6 @@ fn a_job_changes_the_types_of_a_large_table() {
     );
     let several = database.plan("root", "ALTER TABLE large ALTER id TYPE TEXT, ADD b INT");
     assert_eq!(several.unwrap().job, None);
-}
-
-#[test]
-fn a_job_changes_types_only_if_every_possible_leader_can() {
-    let database = database();
-    let rows = (3..3 + ROWS_AT_ONCE_MAX).map(|id| format!("({id}, 'x', 1)"));
-    let rows: Vec<String> = rows.collect();
-    database.ok("root", &format!("INSERT INTO t VALUES {}", rows.join(", ")));
-    let plan = database
-        .plan("root", "ALTER TABLE t ALTER b TYPE BIGINT")
-        .unwrap();
-    assert!(plan.job.is_some());
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 5 });
-    assert!(plan.commands.contains(&Command::from(required)));
 }
 
 #[test]

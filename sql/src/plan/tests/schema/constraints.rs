@@ -1,7 +1,6 @@
 //! Tests lengths of text, CHECK constraints and generated columns.
 
 use types::ErrorCode;
-use types::command::{CommandKind, RequireVersion};
 
 use crate::plan::tests::fixture::{Database, NOW, assert_error};
 
@@ -72,77 +71,6 @@ fn char_ignores_blanks_at_the_end() {
         database.texts("root", "DESCRIBE t")[1],
         "d|CHAR(1)|true|false|"
     );
-}
-
-#[test]
-fn tables_with_constraints_require_that_all_members_enforce_them() {
-    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, rest VARCHAR)"]);
-    assert_eq!(database.others(), []);
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 5 });
-    for sql in [
-        "CREATE TABLE u (id VARCHAR(3) PRIMARY KEY)",
-        "ALTER TABLE t ADD v VARCHAR(3)",
-    ] {
-        database.ok("root", sql);
-        assert_eq!(database.others(), std::slice::from_ref(&required), "{sql}");
-    }
-}
-
-#[test]
-fn new_kinds_of_indexes_and_keys_require_that_all_members_know_them() {
-    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSON)"]);
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 9 });
-    for sql in [
-        "CREATE INDEX ON t USING gin (doc)",
-        "CREATE TABLE u (id INT UNIQUE NULLS NOT DISTINCT)",
-        "CREATE TABLE v (a INT, b INT REFERENCES t ON DELETE SET NULL (b))",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
-}
-
-#[test]
-fn indexes_of_jsonb_and_partial_gin_indexes_require_that_all_members_know_them() {
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 12 });
-    for sql in [
-        "CREATE INDEX ON t (id, doc)",
-        "CREATE INDEX ON t ((doc -> 'a'))",
-        "CREATE INDEX ON t USING gin (doc) WHERE id > 0",
-    ] {
-        let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSONB)"]);
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
-}
-
-#[test]
-fn jsonb_and_indexes_with_extract_require_that_all_members_compute_the_same_values() {
-    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, day DATE)"]);
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });
-    for sql in [
-        "CREATE INDEX ON t ((extract(year FROM day)))",
-        "CREATE TABLE u (doc JSONB)",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
-}
-
-#[test]
-fn infinite_values_require_that_all_members_can_read_them() {
-    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, until TIMESTAMP)"]);
-    database.ok("root", "INSERT INTO t VALUES (1, '9999-12-31')");
-    assert_eq!(database.others(), []);
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 8 });
-    for sql in [
-        "INSERT INTO t VALUES (2, 'infinity')",
-        "UPDATE t SET until = '-infinity' WHERE id = 1",
-        "ALTER TABLE t ADD day DATE DEFAULT 'infinity'",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
 }
 
 #[test]

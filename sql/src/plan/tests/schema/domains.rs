@@ -1,9 +1,8 @@
 //! Domains, and the definitions that depend on them.
 
 use storage::keys::Kind;
-use types::command::{CommandKind, RequireVersion};
+use types::ErrorCode;
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::{ErrorCode, Feature};
 
 use crate::plan::tests::fixture::{Database, assert_error};
 
@@ -16,52 +15,6 @@ fn database() -> Database {
          CREATE TABLE items (id INT PRIMARY KEY, n positive)",
     );
     database
-}
-
-#[test]
-fn domains_require_that_all_members_can_read_them() {
-    let database = database();
-    let apply_version = Feature::Domains.version();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version });
-    database.others();
-    for sql in [
-        "CREATE DOMAIN d AS TEXT",
-        "CREATE TABLE t (d d)",
-        "ALTER TABLE items ADD d d",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
-}
-
-#[test]
-fn composite_types_require_that_all_members_can_read_their_fields() {
-    let database = database();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 12 });
-    database.ok("root", "CREATE TYPE older AS (n INT)");
-    assert!(!database.others().contains(&required));
-    for sql in [
-        "CREATE TYPE newer AS (words TSVECTOR)",
-        "ALTER TYPE older ADD ATTRIBUTE queries TSQUERY[]",
-        "ALTER TYPE older ALTER ATTRIBUTE n TYPE REGCONFIG",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
-}
-
-#[test]
-fn domains_require_that_all_members_can_read_their_base_types() {
-    let database = database();
-    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });
-    database.others();
-    for sql in [
-        "CREATE DOMAIN a AS TIMETZ",
-        "CREATE DOMAIN b AS NUMERIC(3, -1)",
-    ] {
-        database.ok("root", sql);
-        assert!(database.others().contains(&required), "{sql}");
-    }
 }
 
 #[test]

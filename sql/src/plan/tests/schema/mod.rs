@@ -8,7 +8,6 @@ mod constraints;
 mod domains;
 mod enum_types;
 mod indexes;
-mod new_expressions;
 mod recreate;
 mod row_ids;
 mod sequences;

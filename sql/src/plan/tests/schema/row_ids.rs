@@ -1,7 +1,6 @@
 //! Tests tables without a PRIMARY KEY.
 
 use types::ErrorCode;
-use types::command::CommandKind;
 use types::partition::partition_of;
 use types::schema::RowOp;
 
@@ -17,11 +16,6 @@ fn log() -> Database {
 #[test]
 fn the_row_id_is_not_a_column() {
     let database = log();
-    let commands = database.others();
-    assert!(
-        matches!(commands.as_slice(), [CommandKind::RequireVersion(_)]),
-        "a leader with an older version would give all rows the same key: {commands:?}"
-    );
     let inserted = database.ok(
         "root",
         "INSERT INTO log VALUES ('b', 2), ('a', 1), ('b', 2) RETURNING *",

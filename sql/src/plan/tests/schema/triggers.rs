@@ -1,9 +1,8 @@
-//! Tests the parts of triggers that PostgreSQL does not have: roles, versions, limits, concurrent
+//! Tests the parts of triggers that PostgreSQL does not have: roles, limits, concurrent
 //! plans and restores.
 
-use types::command::{CommandKind, RequireVersion};
+use types::ErrorCode;
 use types::limits::FUNCTION_MAX_BYTES;
-use types::{ErrorCode, Feature};
 
 use crate::limits::{NAMESPACE_FUNCTIONS_MAX_BYTES, TRIGGERS_MAX};
 use crate::plan::tests::fixture::{Database, assert_error};
@@ -50,18 +49,6 @@ fn only_a_dba_changes_triggers_and_functions() {
     let line = database.audited().pop().unwrap();
     let expected = ["CREATE TRIGGER", "demo.t", "g"];
     assert_eq!([line.action, line.target, line.details], expected);
-}
-
-#[test]
-fn all_members_must_know_functions_and_triggers() {
-    let (database, apply_version) = (database(), Feature::Triggers.version());
-    let required = Some(CommandKind::RequireVersion(RequireVersion {
-        apply_version,
-    }));
-    for statement in [function("new", 2), trigger("h", "other")] {
-        let commands = database.plan("root", &statement).unwrap().commands;
-        assert!(commands.iter().any(|of| of.kind == required), "{statement}");
-    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use types::ErrorCode;
 use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES, STATEMENTS_MAX};
 
 use crate::limits::{SQL_CHAIN_MAX, SQL_LONG_TOKENS_MAX, SQL_QUERIES_MAX};
-use crate::parse::{ParsedText, parse, query};
+use crate::parse::{parse, query};
 
 const MANY: usize = 20_000;
 
@@ -146,16 +146,13 @@ fn lists_of_conditions_and_branches_are_not_deep() {
         ("SELECT a", " OR CASE WHEN a OR b THEN c END", ""),
     ] {
         let text = |links: usize| format!("{start}{}{end}", link.repeat(links));
-        let is_long = |links| ParsedText::new(&text(links)).expect(link).is_long;
-        assert!(is_long(5_000) && !is_long(100), "{link}");
+        parse(&text(5_000)).expect(link);
         // Only parentheses are added.
         let words = |text: String| text.replace(['(', ')'], "");
         if let Ok(query) = query(&text(5_000)) {
             assert_eq!(words(query.to_string()), text(5_000));
         }
     }
-    let is_long = |text| ParsedText::new(text).unwrap().is_long;
-    assert!(is_long("SELECT $10001") && !is_long("SELECT $10000"));
 }
 
 #[test]

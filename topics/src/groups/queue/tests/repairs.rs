@@ -179,7 +179,6 @@ fn commands_that_5024a059_survives_keep_their_effect_until_the_leader_repairs_th
         }
         assert_eq!(queue.claim(1), None);
         queue.reset(Position::Earliest(true));
-        queue.repair();
         assert_eq!(queue.options(), Some(paused.clone()));
 
         queue.world.apply_version = 12;

@@ -301,6 +301,14 @@ impl Cluster {
         self.former.last_mut().expect("the node was just added")
     }
 
+    /// Puts the node that [`Cluster::forget`] took last at the end of [`Cluster::nodes`], and
+    /// returns its position.
+    pub fn recall(&mut self) -> usize {
+        let node = self.former.pop().expect("a node was forgotten");
+        self.nodes.push(node);
+        self.nodes.len() - 1
+    }
+
     /// Returns the node ids in the order of the nodes.
     pub async fn ids(&mut self) -> Vec<u64> {
         let leader = self.leader().await;

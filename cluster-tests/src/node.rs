@@ -286,7 +286,6 @@ impl Node {
             .args(["--http", &self.http.to_string()])
             .args(self.rpc_flags())
             .args(["--log-format", "json"])
-            // Older servers, which some tests start, have no such flag but ignore the variable.
             .env("DUET_PG", self.pg.to_string())
             // The nodes of the lab listen beyond loopback.
             .envs(self.namespace.iter().map(|_| ("DUET_WITHOUT_TLS", "http,rpc")))

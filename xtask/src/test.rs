@@ -20,10 +20,6 @@ use crate::{bench, readme, releases, sdk, setup};
 const DUET_BIN: &str = "DUET_BIN";
 /// Environment variable with the path of the server from which a test upgrades.
 const DUET_OLD_BIN: &str = "DUET_OLD_BIN";
-/// Environment variables with the paths of the servers of these earlier releases.
-const DUET_B694E21F_BIN: &str = "DUET_B694E21F_BIN";
-const DUET_F516A101_BIN: &str = "DUET_F516A101_BIN";
-const DUET_5024A059_BIN: &str = "DUET_5024A059_BIN";
 /// Environment variable that makes generators run widely, and more tests use three nodes.
 const DUET_TEST_FULL: &str = "DUET_TEST_FULL";
 /// Environment variable that makes the tests of size run at full size.
@@ -133,18 +129,10 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
     );
     let mut variables = steps.run("tools of the tests", || install(workspace, options.tier))?;
     let is_large = options.tier == Tier::Large;
-    let may_upgrade = is_whole || options.filter.iter().any(|arg| arg.contains("upgrade"));
     let needs = |variable| env::var_os(variable).is_none();
-    for (variable, commit, is_tested) in [
-        (DUET_OLD_BIN, releases::LATEST, has_all),
-        (DUET_B694E21F_BIN, "b694e21f", has_all),
-        (DUET_F516A101_BIN, "f516a101", has_all),
-        (DUET_5024A059_BIN, "5024a059", is_large && may_upgrade),
-    ] {
-        if is_tested && needs(variable) {
-            let build = || releases::server(workspace, commit);
-            variables.push((variable, steps.run("build of a release", build)?.into()));
-        }
+    if has_all && needs(DUET_OLD_BIN) {
+        let build = || releases::server(workspace, releases::LATEST);
+        variables.push((DUET_OLD_BIN, steps.run("build of a release", build)?.into()));
     }
     let mut pinned = Vec::new();
     if is_large && needs(servers::OPTIMISED) {
@@ -299,15 +287,7 @@ fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> R
 fn binaries(workspace: &Workspace, variables: &Variables) -> Result<Vec<PathBuf>> {
     let tests = resume::list(workspace, &["--workspace", "--list-type", "binaries-only"])?;
     let mut paths: Vec<PathBuf> = tests.into_iter().map(|(_, path)| path.into()).collect();
-    for server in [
-        DUET_BIN,
-        DUET_OLD_BIN,
-        DUET_B694E21F_BIN,
-        DUET_F516A101_BIN,
-        DUET_5024A059_BIN,
-        servers::PLANTED,
-        servers::OPTIMISED,
-    ] {
+    for server in [DUET_BIN, DUET_OLD_BIN, servers::PLANTED, servers::OPTIMISED] {
         let own = variables.iter().find(|(name, _)| *name == server);
         let path = own.map(|(_, path)| path.clone());
         paths.extend(path.or_else(|| env::var_os(server)).map(PathBuf::from));

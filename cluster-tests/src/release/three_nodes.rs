@@ -31,8 +31,8 @@ fn describe(env: &[(&str, &str)]) -> (File, Cluster) {
     (lock, cluster)
 }
 
-/// Starts the tested binary on a copy of the three nodes. Drop the lock after them.
-pub async fn start(release: &Release) -> (File, Cluster) {
+/// Returns three stopped nodes with a copy of the data. Drop the lock after them.
+pub fn unpack(release: &Release) -> (File, Cluster) {
     let (lock, mut cluster) = describe(&[]);
     let unpacked = cluster.directory().to_owned();
     run("tar", &[&"-xzf", &release.0.join(DATA), &"-C", &unpacked]);
@@ -41,14 +41,14 @@ pub async fn start(release: &Release) -> (File, Cluster) {
         fs::rename(stored, node.data_dir()).expect("the release has this node");
     }
     turn_clocks_back(&mut cluster);
-    cluster.restart(&[0, 1, 2]).await;
     (lock, cluster)
 }
 
 /// Writes the data and the answers, with the release's binary as the tested one.
 pub(super) async fn record(release: &Release) {
     write_data(release).await;
-    let (_lock, cluster) = start(release).await;
+    let (_lock, mut cluster) = unpack(release);
+    cluster.restart(&[0, 1, 2]).await;
     let answers = release.run(&cluster, "read.txt").await;
     write(&release.0.join(ANSWERS), &answers);
 }

@@ -2,17 +2,27 @@
 
 mod dropped_group;
 mod files;
+mod full_stop;
+mod groups;
 mod manual;
 mod outdated;
+mod poison;
 mod programs;
+mod rewritten_cells;
 mod search_indexes;
+mod time_zones;
 
 use std::path::{Path, PathBuf};
 
-use cluster_tests::release::{Form, INTERFACE, Release, SYSTEM_TABLES, system_tables, three_nodes};
-use cluster_tests::{Cluster, digests, sound};
-use serde_json::json;
+use cluster_tests::release::{Form, INTERFACE, Release, SYSTEM_TABLES, system_tables};
+use cluster_tests::{Cluster, size, sound};
 
+/// All releases, the oldest first.
+const RELEASES: [&str; 6] = [
+    "79168803", "c976224d", "5024a059", "f516a101", "b694e21f", "27dd1a1a",
+];
+/// Number of the oldest releases that could neither make a backup nor archive their log.
+const WITHOUT_BACKUPS: usize = 1;
 /// The names that the changelog lists as removed.
 const REMOVED: [&str; 2] = ["field ResultSet copies", "field SqlRequest copies"];
 
@@ -32,18 +42,15 @@ pub fn releases_with(file: &str) -> Vec<Release> {
     found
 }
 
-async fn assert_same_answers(form: Form) {
-    let mut releases = releases_with(form.answers());
-    // Each release adds steps to those of the one before it.
-    releases.sort_by_cached_key(|release| release.text("write.txt").len());
-    let latest = releases.len() - 1;
-    let only_in_full_tier = match form {
-        Form::Stopped => 0..0,
-        Form::Crashed | Form::Backup => 1..latest,
-        Form::ArchivedLog => 0..latest,
+/// Checks the data of all releases that had this form. The gate checks only those in `sample`.
+async fn assert_same_answers(form: Form, sample: &[&str]) {
+    let all = match form {
+        Form::Stopped | Form::Crashed => &RELEASES[..],
+        Form::Backup | Form::ArchivedLog => &RELEASES[WITHOUT_BACKUPS..],
     };
-    releases.drain(cluster_tests::size::by_tier(only_in_full_tier, 0..0));
-    for release in releases {
+    assert_eq!(releases_with(form.answers()).len(), all.len());
+    for commit in size::by_tier(sample, all) {
+        let release = Release(directory().join(commit));
         let (then, (now, cluster)) = (release.text(form.answers()), release.answers(form).await);
         sound::assert_sound(&cluster).await;
         compare(&release, &then, &now);
@@ -62,40 +69,24 @@ fn compare(release: &Release, then: &str, now: &str) {
 
 #[tokio::test]
 async fn the_data_directory_of_a_stopped_node_opens() {
-    assert_same_answers(Form::Stopped).await;
+    // `full_stop` starts stopped nodes of the other two.
+    let sample = ["79168803", "c976224d", "5024a059", "b694e21f"];
+    assert_same_answers(Form::Stopped, &sample).await;
 }
 
 #[tokio::test]
 async fn the_log_of_a_crashed_node_keeps_its_meaning() {
-    assert_same_answers(Form::Crashed).await;
-}
-
-#[tokio::test]
-async fn a_node_that_lags_reaches_the_state_that_the_release_has_computed() {
-    for release in releases_with(three_nodes::ANSWERS) {
-        let (_lock, cluster) = three_nodes::start(&release).await;
-        digests::assert_same_state(&cluster).await;
-        let now = release.run(&cluster, "read.txt").await;
-        compare(&release, &release.text(three_nodes::ANSWERS), &now);
-
-        // A message that has waited since the release gets a writer with its row's next change.
-        let root = cluster.root().await;
-        root.ok("EXECUTE AS USER 'alice' (UPDATE app.meetings SET due = NULL WHERE id = 2)")
-            .await;
-        let request = json!({"topic_id": "app.begun", "start": {"Offset": 1}});
-        assert_eq!(root.consume(request).await.messages()[0]["writer"], "alice");
-        sound::assert_sound(&cluster).await;
-    }
+    assert_same_answers(Form::Crashed, &["79168803", "c976224d", "27dd1a1a"]).await;
 }
 
 #[tokio::test]
 async fn a_backup_is_restored() {
-    assert_same_answers(Form::Backup).await;
+    assert_same_answers(Form::Backup, &["c976224d", "27dd1a1a"]).await;
 }
 
 #[tokio::test]
 async fn an_encrypted_backup_is_restored_with_its_archived_log() {
-    assert_same_answers(Form::ArchivedLog).await;
+    assert_same_answers(Form::ArchivedLog, &["27dd1a1a"]).await;
 }
 
 #[tokio::test]

@@ -147,16 +147,6 @@ async fn tanstack_collections_in_a_browser() {
 }
 
 #[tokio::test]
-#[ignore = "needs the server of b694e21f"]
-async fn tanstack_collections_with_older_nodes() {
-    let mut cluster = Cluster::describe(3, &[]);
-    cluster.set_server(binary::of_full_tier("DUET_B694E21F_BIN"));
-    cluster.bootstrap().await;
-    let file = "sdk/behaviours/typescript/collections.test.js";
-    run_with(cluster, node_with(&[file.into()], &[])).await;
-}
-
-#[tokio::test]
 #[ignore = "needs llama.cpp and a model"]
 async fn agents_answer_with_a_real_model() {
     let tests = node_with(&["sdk/providers/real-model.test.js".into()], &[]);

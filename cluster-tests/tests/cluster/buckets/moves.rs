@@ -1,10 +1,10 @@
 //! Files move to a bucket, to another location and home again. Nodes keep a bounded cache.
 
-use cluster_tests::bucket::{CACHE_BYTES, Endpoint, Outage, Server, set_files_to};
-use cluster_tests::{Cluster, binary, chunks, sound, wait};
+use cluster_tests::bucket::{Endpoint, Outage, Server, set_files_to};
+use cluster_tests::{chunks, sound};
 use futures::future::join_all;
 
-use super::fixture::{FILE_BYTES, Fixture, LARGE, RESET, WAIT_MAX, WAITING, file};
+use super::fixture::{FILE_BYTES, Fixture, LARGE, RESET, WAITING, file};
 use crate::statements::files::download;
 
 #[tokio::test]
@@ -144,34 +144,4 @@ async fn a_location_is_refused_unless_every_member_reaches_it() {
         audit.contains("files_to") && !audit.contains("hidden"),
         "{audit}"
     );
-}
-
-#[tokio::test]
-#[ignore = "needs the server of f516a101"]
-async fn the_files_of_an_older_build_move_after_the_upgrade() {
-    let mut cluster = Cluster::describe(2, &[]);
-    cluster.set_server(binary::of_full_tier("DUET_F516A101_BIN"));
-    let mut it = Fixture::of(cluster).await;
-    it.upload(0..3).await;
-    let (set, first) = (set_files_to("a"), it.cluster.ids().await[0]);
-    for node in 0..2 {
-        if node > 0 {
-            it.cluster.client().transfer_leader(first).await.unwrap();
-            let reply = it.root.sql_on(&it.cluster.urls()[0], &set, &[]).await;
-            assert!(
-                reply.body.to_string().contains("UPGRADE_PENDING"),
-                "{reply:?}"
-            );
-        }
-        let upgraded = &mut it.cluster.nodes_mut()[node];
-        upgraded.kill9();
-        upgraded.set_server(None);
-        upgraded.set(CACHE_BYTES, "0");
-        it.cluster.restart(&[node]).await;
-    }
-    let succeeds = async || (it.root.sql(&set).await.status == 200).then_some(());
-    wait::until(&set, WAIT_MAX, succeeds).await;
-    it.until_moved(0).await;
-    it.assert_served(0..3).await;
-    sound::assert_sound(&it.cluster).await;
 }

@@ -9,4 +9,3 @@ mod recover;
 mod snapshots;
 mod transfers;
 mod upgrade;
-mod upgrade_5024a059;

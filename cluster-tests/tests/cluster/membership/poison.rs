@@ -1,9 +1,8 @@
-//! An entry or a record that a bug has left does not stop a cluster for good.
+//! An entry that a bug has left does not stop a cluster for good.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, binary, wait};
+use cluster_tests::{Cluster, binary};
 use serde_json::json;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -11,13 +10,6 @@ const SHOP: &str = "CREATE NAMESPACE shop; CREATE TOPIC shop.changes;
     CREATE TABLE shop.items (id INT PRIMARY KEY, price NUMERIC(8,3));
     ALTER TOPIC shop.changes ADD SOURCE shop.items ON DELETE;
     ALTER TOPIC shop.changes ADD SOURCE shop.items ON UPDATE WITH (payload = 'diff')";
-
-async fn start(nodes: usize, server: PathBuf, env: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::describe(nodes, env);
-    cluster.set_server(server);
-    cluster.bootstrap().await;
-    cluster
-}
 
 /// Runs a statement that stops the leader, and returns that node. Kills the others.
 async fn stop_with(cluster: &mut Cluster, statement: &str) -> usize {
@@ -40,7 +32,9 @@ async fn stop_with(cluster: &mut Cluster, statement: &str) -> usize {
 #[tokio::test]
 #[ignore = "needs the server with planted bugs"]
 async fn three_stopped_nodes_come_back_with_every_acknowledged_row() {
-    let mut cluster = start(3, binary::planted(), &[("DUET_PLANTED", "poison-entry")]).await;
+    let mut cluster = Cluster::describe(3, &[("DUET_PLANTED", "poison-entry")]);
+    cluster.set_server(binary::planted());
+    cluster.bootstrap().await;
     let root = cluster.root().await;
     root.ok(SHOP).await;
     for id in 0..20 {
@@ -103,44 +97,4 @@ async fn three_stopped_nodes_come_back_with_every_acknowledged_row() {
             .await;
         assert_eq!(reply.rows(), expected);
     }
-}
-
-#[tokio::test]
-#[ignore = "needs the server of f516a101"]
-async fn an_upgrade_revives_and_repairs_a_node_of_f516a101() {
-    let mut cluster = start(1, binary::of_full_tier("DUET_F516A101_BIN"), &[]).await;
-    let root = cluster.root().await;
-    root.ok(SHOP).await;
-    root.ok("INSERT INTO shop.items VALUES (1, 1.125);
-        CREATE TYPE shop.mood AS ENUM ('glad');
-        CREATE TABLE shop.t (id INT, email TEXT, state shop.mood);
-        INSERT INTO shop.t VALUES (1, 'a', 'glad'), (2, 'b', 'glad');
-        ALTER TABLE shop.t ADD UNIQUE (email), ADD PRIMARY KEY (id);
-        CREATE INDEX labels ON shop.t ((state::text));
-        ALTER TYPE shop.mood RENAME VALUE 'glad' TO 'happy';
-        DELETE FROM shop.t WHERE id = 1")
-        .await;
-    assert!(!cluster.duet(&["cluster", "check"]).await.status.success());
-    stop_with(
-        &mut cluster,
-        "ALTER TABLE shop.items ALTER price TYPE NUMERIC(8,2)",
-    )
-    .await;
-
-    cluster.restart(&[0]).await;
-    let root = cluster.root().await;
-    assert_eq!(
-        root.cells("SELECT price::text FROM shop.items").await,
-        json!([["1.13"]])
-    );
-    wait::until("the index is rebuilt", SOON, async || {
-        (root.cells("SELECT status FROM system.jobs").await == json!([["done"]])).then_some(())
-    })
-    .await;
-    cluster.duet_ok(&["cluster", "check"]).await;
-    assert_eq!(
-        root.cells("SELECT id FROM shop.t WHERE state::text = 'happy'")
-            .await,
-        json!([[2]])
-    );
 }

@@ -226,37 +226,3 @@ async fn nodes_have_more_table_files_than_file_descriptors() {
     cluster.restart(&[0, new]).await;
     assert_same_state(&cluster).await;
 }
-
-#[tokio::test]
-#[ignore = "needs the server of f516a101"]
-async fn this_build_and_f516a101_resume_each_others_transfers() {
-    let (old, this) = (binary::of_full_tier("DUET_F516A101_BIN"), binary::duet());
-    for (leader, follower) in [(&old, &this), (&this, &old)] {
-        // A member with the old build keeps the cluster from using new features.
-        let mut cluster = Cluster::describe(1, &[LITTLE_LOG, TWO_MIB_A_SECOND]);
-        cluster.set_server(old.clone());
-        cluster.bootstrap().await;
-        let witness = cluster.invite(0, &["--learner"]);
-        cluster.nodes_mut()[witness].ready().await;
-        cluster.nodes_mut()[0].terminate().await;
-        cluster.set_server(leader.clone());
-        cluster.restart(&[0]).await;
-        fill(&cluster, 0..16, ROW_BYTES).await;
-
-        cluster.set_server(follower.clone());
-        let new = cluster.invite(0, &["--learner"]);
-        wait::until("files have arrived", STEP_MAX, async || {
-            let begun = transfers(&cluster, new).pop()?;
-            (tables(begun["directory"].as_str()?.as_ref(), ROW_BYTES).len() > 2).then_some(())
-        })
-        .await;
-        cluster.nodes_mut()[0].kill9();
-        cluster.set_server(leader.clone());
-        cluster.restart(&[0]).await;
-        cluster.nodes_mut()[new].ready().await;
-        let last = transfers(&cluster, new).pop().unwrap();
-        let kept = last.get("bytes_present").unwrap_or(&last["files_received"]);
-        assert!(kept.as_u64() > Some(0), "{last}");
-        assert_same_state(&cluster).await;
-    }
-}

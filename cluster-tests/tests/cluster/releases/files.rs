@@ -3,8 +3,9 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use cluster_tests::bucket::CACHE_BYTES;
 use cluster_tests::release::{Form, Release};
-use cluster_tests::{binary, chunks, sound, wait};
+use cluster_tests::{Cluster, binary, chunks, sound, wait};
 
 #[tokio::test]
 async fn the_files_of_a_release_survive_their_migration_and_the_sweeps_after_it() {
@@ -22,14 +23,45 @@ async fn the_files_of_a_release_survive_their_migration_and_the_sweeps_after_it(
     })
     .await;
     sound::assert_sound(&cluster).await;
+    assert_same_downloads(&release, &cluster).await;
+}
 
+async fn assert_same_downloads(release: &Release, cluster: &Cluster) {
     let downloads = |answers: &str| -> Vec<String> {
         let steps = answers.split("\n\n").map(str::to_owned);
         steps.filter(|step| step.contains(" download ")).collect()
     };
     let then = downloads(&release.text(Form::Stopped.answers()));
     assert_eq!(then.len(), 4);
-    assert_eq!(downloads(&release.run(&cluster, "read.txt").await), then);
+    assert_eq!(downloads(&release.run(cluster, "read.txt").await), then);
+}
+
+#[tokio::test]
+#[ignore = "the gate migrates the same files, and moves new ones"]
+async fn the_files_of_a_release_without_buckets_move_to_one() {
+    let release = Release(super::directory().join("f516a101"));
+    let mut cluster = release.unpack(Form::Crashed).await;
+    cluster.nodes_mut()[0].set(CACHE_BYTES, "0");
+    // The file of a purged user does not move. The sweep removes it.
+    cluster.nodes_mut()[0].set("DUET_FILE_SWEEP_SECONDS", "1");
+    cluster.restart(&[0]).await;
+    let (data, bucket) = (
+        cluster.nodes()[0].data_dir(),
+        cluster.directory().join("bucket"),
+    );
+    assert!(!chunks::stored(&data).is_empty());
+    std::fs::create_dir(&bucket).unwrap();
+    let set = format!("ALTER SYSTEM SET files_to = 'file://{}'", bucket.display());
+    cluster.root().await.ok(&set).await;
+    let have_moved = async || chunks::stored(&data).is_empty().then_some(());
+    wait::until(
+        "all chunks have moved",
+        Duration::from_secs(120),
+        have_moved,
+    )
+    .await;
+    assert_same_downloads(&release, &cluster).await;
+    sound::assert_sound(&cluster).await;
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ mod assumptions;
 mod harness;
 mod membership;
 mod monitor;
+mod older_peers;
 mod reads;
 mod recover;
 mod refusals;

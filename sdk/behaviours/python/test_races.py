@@ -192,6 +192,23 @@ def test_a_leftover_wait_suspends_no_job(root, alice, ns, run):
     assert sorted(answers(alice)) == sorted([f"{key}: no 1 2" for key in keys] + ["old step"] * 2)
 
 
+def test_other_work_is_no_reaction_to_a_wait(root, alice, run):
+    async def native(job):
+        await leave_a_wait(job)
+        # Unlike a sleep of 0, this uses a timer in each round of the event loop.
+        for _ in range(int(job.key)):
+            await asyncio.sleep(1e-9)
+        await say(job, "last step")
+
+    keys = [str(rounds) for rounds in range(1, 100, 7)]
+    alice.batch((ASK, [key]) for key in keys)
+    send(alice, keys, "no", 1)
+    run(native)
+    errors = dead_letters(root)
+    assert all("job.race" in error for error in errors.values())
+    assert answers(alice).count("last step") + len(errors) == len(keys)
+
+
 def test_a_race_takes_children_and_refuses_other_members(root, alice, ns, work):
     results = []
 

@@ -172,6 +172,25 @@ describe("races", { concurrency: 3, timeout: 90_000 }, () => {
     assert.deepEqual(await answers(app.alice), expected);
   });
 
+  test("other_work_is_no_reaction_to_a_wait", async () => {
+    const keys = ["1", "2", "3", "4", "5"];
+    const { root, alice, send } = await begun(...keys);
+    async function branch(job, name) {
+      await job.waitFor(name);
+      for (let turn = 0; turn < Number(job.key); turn += 1) await new Promise(setImmediate);
+      await job.step(name, () => job.write(REPLY, [job.key + name]));
+    }
+    for (const name of ["b", "a"]) {
+      await send(name, 1);
+      const both = (job) => Promise.all([branch(job, "a"), branch(job, "b")]);
+      assert.deepEqual(await drain(root, both), []);
+    }
+    assert.deepEqual(
+      await answers(alice),
+      keys.flatMap((key) => [`${key}a`, `${key}b`]),
+    );
+  });
+
   test("a_race_takes_children_and_refuses_other_members", async (t) => {
     const { root, db, listed } = await asked(t);
     await root.sql(TASKS);

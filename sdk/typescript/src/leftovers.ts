@@ -9,7 +9,7 @@ import { LeaseLost } from "./errors.js";
 import { chainOf } from "./failure.js";
 import type { Lease, Wait } from "./lease.js";
 import { expectRejection } from "./rejections.js";
-import { abortable, after, nextTask } from "./waiting.js";
+import { abortable, after } from "./waiting.js";
 
 /** The time that a handler has for its `catch` and `finally` blocks. */
 const END_MAX_SECONDS = 60;
@@ -24,9 +24,16 @@ export interface Pending {
   demand: Demand;
 }
 
+/** The unfinished waits, in the order of their calls, if one of them has outlived a result. */
+export interface Outlived {
+  pending: Pending[];
+  /** A task for each wait. They follow the current one directly, without other work between them. */
+  turns: Promise<void>[];
+}
+
 /** The end of the run of a handler or a tool, some of whose waits have outlived a result. */
 export class Ending {
-  /** The error of the time before the first rejection and after the last one. */
+  /** The error of the time after the last rejection. */
   readonly #lateError = waitingError();
   #error = this.#lateError;
   /** The waits in the order of their rejection. A conflict must not hide behind an awaited wait. */
@@ -49,8 +56,8 @@ export class Ending {
    * Ends `running`, and returns the waits to send. They include a mark for each wait for a signal
    * that the handler does not await. Throws if the job could then wait for a leftover wait.
    */
-  async waitsToSend(running: Promise<unknown>): Promise<Wait[]> {
-    const awaited = this.#suspects[await this.#firstAwaited(running)];
+  async waitsToSend(running: Promise<unknown>, turns: Promise<void>[]): Promise<Wait[]> {
+    const awaited = this.#suspects[await this.#firstAwaited(running, turns)];
     const passed = this.#suspects.slice(0, awaited && this.#suspects.indexOf(awaited));
     const round = awaited?.demand.calledRound ?? this.round;
     const left = passed.filter(({ demand }) => demand.calledRound < round);
@@ -80,14 +87,11 @@ export class Ending {
   }
 
   /** Returns the position of the suspect whose rejection has ended `running`, or else -1. */
-  async #firstAwaited(running: Promise<unknown>): Promise<number> {
+  async #firstAwaited(running: Promise<unknown>, turns: Promise<void>[]): Promise<number> {
     const ended = running
       .then(() => [], chainOf)
       .then((chain) => [...chain, this.#error].map((it) => this.#errors.indexOf(it as Error)))
       .then((positions) => positions.find((at) => at >= 0) ?? -1);
-    // These tasks follow each other directly, so no other work of the handler ends between them.
-    const [first, ...turns] = [nextTask(), ...this.#errors.map(nextTask)];
-    await first;
     for (const [at, { demand }] of this.#suspects.entries()) {
       this.#error = this.#errors[at] as Error;
       demand.reject?.(this.#error);

@@ -323,11 +323,11 @@ export class Steps {
   /** Runs a handler or a tool. If one of its waits has outlived a result, the run ends here. */
   async #runScope({ waits }: Scope, work: () => unknown): Promise<unknown> {
     const running = new Promise((resolve) => resolve(work()));
-    const pending = await Promise.race([running.then(() => undefined), waits.outlived.promise]);
-    if (!pending) return running;
-    this.#ending = new Ending(this.lease, pending, this.#order.round);
+    const outlived = await Promise.race([running.then(() => undefined), waits.outlived.promise]);
+    if (!outlived) return running;
+    this.#ending = new Ending(this.lease, outlived.pending, this.#order.round);
     const listed = await this.#ending
-      .waitsToSend(running)
+      .waitsToSend(running, outlived.turns)
       .catch((error: unknown) => this.#endRun(error as Error));
     const stored = await this.stored();
     const isNew = ({ name }: Wait): boolean => !(isMark(name) && hasAny(stored, [name]));

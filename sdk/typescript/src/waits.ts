@@ -2,7 +2,7 @@
 
 import type { Demand } from "./demand.js";
 import type { Step, Wait } from "./lease.js";
-import type { Pending } from "./leftovers.js";
+import type { Outlived, Pending } from "./leftovers.js";
 import type { Order } from "./order.js";
 import { after, nextTask } from "./waiting.js";
 import type { Writes } from "./writes.js";
@@ -34,7 +34,7 @@ export class Waits {
   /** Resolves when the last request has ended. */
   sending: Promise<void> | undefined;
   /** Resolves with all waits instead of their request, if one of them has outlived a result. */
-  readonly outlived = Promise.withResolvers<Pending[]>();
+  readonly outlived = Promise.withResolvers<Outlived>();
   readonly #entries = new Set<Entry>();
   /** The running queries and streams, with the rounds in which they have begun. */
   readonly #requests = new Map<Promise<unknown>, number>();
@@ -117,11 +117,12 @@ export class Waits {
     // The handler reacts to the last result first.
     void nextTask().then(() => {
       this.#isScheduled = false;
-      if (!this.#isSending && !this.#isClosed) this.#sendAll(isStalled);
+      this.#sendAll(isStalled);
     });
   }
 
-  #sendAll(isStalled: boolean): void {
+  #sendAll(isStalled: boolean, turns: Promise<void>[] = []): void {
+    if (this.#isSending || this.#isClosed) return;
     const listed = [...this.#entries];
     const usedRounds = listed.flatMap(({ demand }) => demand.usedRound ?? []);
     if (usedRounds.length === 0) return;
@@ -130,11 +131,15 @@ export class Waits {
     const latest = Math.max(...usedRounds);
     if ([...this.#requests.values()].some((round) => round > latest)) return;
     const haveOutlived = listed.some(({ demand }) => demand.calledRound < this.clock.round);
-    if (haveOutlived && !this.interrupted.aborted) {
-      this.close();
-      this.outlived.resolve(listed);
-    } else {
+    if (!haveOutlived || this.interrupted.aborted) {
       this.sending = this.#finishOne(listed);
+    } else if (turns.length < listed.length) {
+      // Other work of the handler can end before the first of these tasks, so that task looks again.
+      const [first, ...next] = [nextTask(), ...listed.map(nextTask)];
+      void first.then(() => this.#sendAll(isStalled, next));
+    } else {
+      this.close();
+      this.outlived.resolve({ pending: listed, turns });
     }
   }
 

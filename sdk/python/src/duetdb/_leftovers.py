@@ -5,10 +5,12 @@ an `asyncio.wait`. No task shows which. So the run ends before such a wait is se
 Waiting one at a time, and the first one that the handler awaits ends the handler.
 """
 
+from functools import partial
+
 from ._calls import Options, Wait
 from ._errors import Waiting, causes
 from ._lease import WAITS, Lease
-from ._order import reaction
+from ._order import watch_reaction
 
 #: The start of the name of a record which says that the handler has not awaited a wait.
 MARK = "left:"
@@ -29,13 +31,16 @@ class Ending:
         self._has_handler_ended = False
 
     async def interrupt_waits(self) -> None:
-        """Lets each wait raise its error, which the job's methods also raise meanwhile."""
+        """Lets each wait raise its error. The job's methods raise it in code that reacts to it."""
         for wait, error in zip(self._suspects, self._errors, strict=True):
-            wait.fail(error)
-            if not self._has_handler_ended:
-                self._lease.ending = error
-                await reaction()
+            if self._has_handler_ended:
+                wait.fail(error)
+            else:
+                await watch_reaction(partial(wait.fail, error), partial(self._refuse, error))
         self._lease.ending = Waiting(WAITS)
+
+    def _refuse(self, error: Waiting, is_reaction: bool) -> None:
+        self._lease.ending = error if is_reaction else None
 
     def waits_to_send(self, failure: BaseException | None) -> Options:
         """Returns the waits, and a mark for each wait for a signal that the handler has left.

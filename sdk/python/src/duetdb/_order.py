@@ -6,9 +6,7 @@ tells when a thread has reacted to a result.
 """
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
 
 from ._calls import Call, Wait
 from ._errors import Waiting
@@ -16,15 +14,34 @@ from ._lease import Lease
 
 # asyncio cannot tell when all tasks wait. Each nested `gather` or `wait` takes up to three rounds.
 _REACTION_ROUNDS = 32
-# A wait that has outlived a result is held back this long. Otherwise a quick request of the handler
-# could end at the same moment as that wait, and would count as a reaction to it.
-_OUTLIVED_SECONDS = 0.05
 
 
 async def reaction() -> None:
     """Lets the other tasks run until they wait for something else than each other."""
     for _ in range(_REACTION_ROUNDS):
         await asyncio.sleep(0)
+
+
+async def watch_reaction(cause: Callable[[], None], note: Callable[[bool], None]) -> None:
+    """Calls `cause`, and lets the tasks react. `note` gets True before each part of that reaction,
+    and False after it.
+
+    The loop runs callbacks in the order in which they were scheduled. So the effects of `cause`
+    stay between the two notes of each round, and the effects of timers and sockets stay outside.
+    """
+    loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
+
+    def repeat(is_reaction: bool, rounds: int) -> None:
+        note(is_reaction)
+        if rounds > 1:
+            loop.call_soon(repeat, is_reaction, rounds - 1)
+        elif not is_reaction:
+            has_ended.set()
+
+    loop.call_soon(repeat, True, _REACTION_ROUNDS)
+    cause()
+    loop.call_soon(repeat, False, _REACTION_ROUNDS)
+    await has_ended.wait()
 
 
 class Order:
@@ -51,7 +68,6 @@ class Order:
         self.step_tasks: dict[str, asyncio.Task[object]] = {}
         #: Those steps that are cancelled in reaction to a result, or may be in the current one.
         self.losers: set[str] = set()
-        self._result_at = time.monotonic()
         self._positions: dict[str, int] = {}
         self._pending: list[Call] = []
         self._task: asyncio.Task[None] | None = None
@@ -96,25 +112,21 @@ class Order:
             calls = [each for each in self._pending if not each.is_dropped]
             waits = [each for each in calls if isinstance(each, Wait)]
             outlived = [each for each in waits if each.round < self.round]
-            hold = self._result_at + _OUTLIVED_SECONDS - time.monotonic() if outlived else 0
             finished = [each for each in calls if self.winner(each) is not None]
             first = min(finished, key=self._position, default=None)
             # A read has delayed such a wait in the run that has stored it, so it does in each run.
             if first and not (self.reads and first in outlived):
                 await self._return(first)
-            elif waits and hold <= 0 and not self._is_busy():
+            elif waits and not self._is_busy():
                 await self._finish_one(waits)
             else:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(hold if hold > 0 else None):
-                        await self.changed.wait()
+                await self.changed.wait()
 
     def _position(self, call: Call) -> int:
         return min(self._positions[name] for name in call.names if name in self._positions)
 
     async def _return(self, call: Call) -> None:
         self.round += 1
-        self._result_at = time.monotonic()
         tasks = self.step_tasks.copy()
         self.losers |= tasks.keys()
         call.ended.set()

@@ -135,15 +135,15 @@ class Steps:
         try:
             async with self._end_timeout:
                 result = await work
-            if not lease.ending:
+            if not (self._ending or lease.ending):
                 return result
         except BaseException as error:
-            if not lease.ending or lease.writes.is_closed:
+            if not (self._ending or lease.ending) or lease.writes.is_closed:
                 raise
             failure = error
         self._has_handler_failed = True
         if not self._ending:
-            raise lease.ending
+            raise cast(BaseException, lease.ending)
         try:
             listed = self._ending.waits_to_send(failure)
         except RuntimeError as error:
@@ -273,8 +273,8 @@ class Steps:
         if wait := self._order.open_wait(self._woken_by):
             await self._finish_woken(wait)
         self._check_not_cancelled(step.name)
-        # A step that began during a WAIT could not commit.
-        if self._lease.has_wait_in_flight:
+        # A step that began during a WAIT, or as the run ends for one, could not commit.
+        if self._lease.has_wait_in_flight or self._ending:
             async with self._order.requests:
                 self._lease.check()
         can_stop = self.stops_between and (self._lease.has_progressed or not self.must_progress)

@@ -14,7 +14,6 @@ use super::TopicService;
 use super::release::Held;
 use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest};
 use crate::auth::access::{Visible, no_groups};
-use crate::limits;
 use crate::requests::call::{CallFailure, Caller, Reply};
 use crate::state::consensus::stopping;
 
@@ -141,13 +140,8 @@ impl TopicService {
         if matches!(visible, Visible::All) {
             return Ok(());
         }
-        // No response has more than these messages.
-        let granted = topics::fetch::fetch_granted(
-            &*view.state,
-            (topic.id, group),
-            grant,
-            limits::CONSUME_MAX_BYTES,
-        );
+        let granted =
+            topics::fetch::fetch_granted(&*view.state, (topic.id, group), grant, usize::MAX);
         let mut filter = self.accounts.filter(&view, &visible);
         for fetched in self.consensus.stored(granted)?.0 {
             if !self.consensus.stored(filter.includes(&fetched))? {

@@ -22,7 +22,7 @@ use crate::groups::dead::sweep;
 use crate::groups::record::{self, Cursor};
 use crate::groups::{demand, partition};
 
-/// Returns the commands that repair all groups, in entries with this version of apply.
+/// Returns the commands that repair all groups.
 pub fn commands(read: &dyn Read) -> storage::Result<Vec<TendGroup>> {
     let mut commands = Vec::new();
     for (topic_id, group, options) in options::all(read, None)? {

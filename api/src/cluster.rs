@@ -316,7 +316,7 @@ pub struct LastBackup {
 /// Body of `POST /v1/api/cluster/members`, which makes the node at an address a member. A node that
 /// waits to join is invited, and a member that has moved gets its new address. Any other node is
 /// refused. Repeating the request changes nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct AddMemberRequest {
     /// Node id. Default: the id that the node already has, or an unused one.
@@ -330,6 +330,17 @@ pub struct AddMemberRequest {
     /// False for a permanent learner. Default: true.
     #[serde(default = "yes")]
     pub voter: bool,
+}
+
+impl Default for AddMemberRequest {
+    fn default() -> AddMemberRequest {
+        AddMemberRequest {
+            node_id: None,
+            rpc: String::new(),
+            http: None,
+            voter: yes(),
+        }
+    }
 }
 
 fn yes() -> bool {
@@ -580,6 +591,7 @@ mod tests {
     fn adding_a_member_needs_only_its_address() {
         let request: AddMemberRequest = serde_json::from_str(r#"{"rpc":"h:1"}"#).unwrap();
         assert!(request.voter && request.node_id.is_none() && request.http.is_none());
+        assert!(AddMemberRequest::default().voter);
         let text = r#"{"node_id":4,"rpc":"h:1","http":"http://h:2","voter":false}"#;
         let request: AddMemberRequest = serde_json::from_str(text).unwrap();
         assert_eq!(to_text(&request), text);

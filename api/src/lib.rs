@@ -12,6 +12,7 @@ pub mod append;
 pub mod auth;
 pub mod backup;
 pub mod cluster;
+pub mod encoded;
 pub mod error;
 pub mod headers;
 mod lists;

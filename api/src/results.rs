@@ -1,22 +1,24 @@
 //! The result of one statement.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
 use types::value::DataType as ColumnType;
 use utoipa::ToSchema;
+
+use crate::encoded::{EncodedJson, EncodedSchema};
 
 /// Result of one statement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(bound = "")]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
-pub struct ResultSet<R = Rows> {
+pub struct ResultSet<R = Rows, S = Vec<SchemaField>> {
     /// Columns of the rows. Absent if the statement returns no rows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub schema: Option<Vec<SchemaField>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<Vec<SchemaField>>)]
+    pub schema: Option<S>,
     /// Rows, with cells in the order of the columns. Absent if the statement returns no rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<Vec<Value>>>)]
@@ -60,7 +62,7 @@ pub struct ResultSet<R = Rows> {
     pub copied: Vec<types::copies::Copied>,
 }
 
-impl<R> ResultSet<R> {
+impl<R, S: Deref<Target = [SchemaField]>> ResultSet<R, S> {
     /// Returns the columns of the rows, or none if the statement returns no rows.
     pub fn columns(&self) -> &[SchemaField] {
         self.schema.as_deref().unwrap_or_default()
@@ -71,14 +73,14 @@ impl<R> ResultSet<R> {
 pub type Rows = Vec<Vec<Value>>;
 
 /// A result as the server keeps it.
-pub type EncodedResult = ResultSet<Cells>;
+pub type EncodedResult = ResultSet<Cells, EncodedSchema>;
 
 /// The rows of a result as the server keeps them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(untagged, from = "Box<RawValue>")]
+#[serde(untagged, from = "EncodedJson")]
 pub enum Cells {
     /// An array of rows, each an array of cells. Values would take several times as much memory.
-    Json(Box<RawValue>),
+    Json(EncodedJson),
     /// The types of the columns and a few rows, for a PostgreSQL client of this node. They cannot
     /// be serialized.
     #[serde(skip)]
@@ -91,8 +93,8 @@ impl Default for Cells {
     }
 }
 
-impl From<Box<RawValue>> for Cells {
-    fn from(rows: Box<RawValue>) -> Cells {
+impl From<EncodedJson> for Cells {
+    fn from(rows: EncodedJson) -> Cells {
         Cells::Json(rows)
     }
 }

@@ -6,9 +6,10 @@ use serde_json::value::RawValue;
 use types::limits::{PARAMS_MAX, STATEMENTS_MAX};
 use utoipa::ToSchema;
 
+use crate::encoded::{EncodedJson, EncodedSchema};
 use crate::error::SqlError;
 use crate::lists::{list, optional_list};
-use crate::results::{Cells, ResultSet, Rows};
+use crate::results::{Cells, ResultSet, Rows, SchemaField};
 use crate::topics::{ConsumeResponse, PayloadFormat};
 
 /// Body with SQL statements: either `sql` or `statements`.
@@ -254,16 +255,16 @@ pub enum Status {
 
 /// Response to SQL statements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(bound(deserialize = "R: Deserialize<'de>"))]
+#[serde(bound(deserialize = "R: Deserialize<'de>, S: Deserialize<'de>, N: Deserialize<'de>"))]
 #[schema(bound = "")]
 #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
-pub struct SqlResponse<R = Rows> {
+pub struct SqlResponse<R = Rows, S = Vec<SchemaField>, N = ConsumeResponse> {
     /// `success` or `error`.
     pub status: Status,
     /// One result per statement, in order. Empty if a statement failed.
     #[serde(default)]
     #[schema(required, value_type = Vec<ResultSet>)]
-    pub results: Vec<ResultSet<R>>,
+    pub results: Vec<ResultSet<R, S>>,
     /// Time spent in the server, in milliseconds.
     #[serde(default)]
     #[schema(required)]
@@ -273,13 +274,14 @@ pub struct SqlResponse<R = Rows> {
     pub error: Option<SqlError>,
     /// The messages that were leased for `next`. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub next: Option<ConsumeResponse>,
+    #[schema(value_type = Option<ConsumeResponse>)]
+    pub next: Option<N>,
 }
 
 /// A response as the server keeps it.
-pub type EncodedResponse = SqlResponse<Cells>;
+pub type EncodedResponse = SqlResponse<Cells, EncodedSchema, EncodedJson>;
 
-impl<R> SqlResponse<R> {
+impl<R, S, N> SqlResponse<R, S, N> {
     /// Returns true if a write that was repeated with its idempotency key has taken effect, but its
     /// results were too large to be stored. They then have neither rows nor counts.
     pub fn is_result_lost(&self) -> bool {

@@ -53,7 +53,7 @@ fn rows() {
         as_user: Some("alice".into()),
         ..ResultSet::default()
     };
-    let response = SqlResponse {
+    let response: SqlResponse = SqlResponse {
         status: Status::Success,
         results: vec![result],
         took: 1.25,

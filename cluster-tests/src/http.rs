@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use client::api::ConsumeResponse;
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use serde_json::Value;
@@ -235,8 +236,12 @@ impl Reply {
     }
 
     /// Asserts success. Returns the messages of a consume response.
+    ///
+    /// Nodes write this JSON without serde, so this also asserts that it is that of the API's type.
     pub fn messages(&self) -> &[Value] {
         assert_eq!(self.status, 200, "{self:?}");
+        let typed: ConsumeResponse = serde_json::from_str(&self.body.to_string()).expect("a type");
+        assert_eq!(serde_json::json!(typed), self.body);
         self.body["messages"]
             .as_array()
             .expect("messages are an array")

@@ -406,7 +406,8 @@ impl BatcherTask {
     /// envelope that was taken from the queue and did not fit.
     fn pack(&mut self, first: QueuedEnvelope) -> (Vec<QueuedEnvelope>, Option<QueuedEnvelope>) {
         let (term, mut bytes) = (first.envelope.term, first.bytes);
-        let mut packed = vec![first];
+        let mut packed = Vec::with_capacity((1 + self.queue.len()).min(ENTRY_ENVELOPES_MAX));
+        packed.push(first);
         let mut left = None;
         while packed.len() < ENTRY_ENVELOPES_MAX && !packed.last().is_some_and(ends_entry) {
             let Ok(queued) = self.queue.try_recv() else {
@@ -475,7 +476,7 @@ impl BatcherTask {
         };
         let sent = self
             .core
-            .write(Proposal::new(&entry))
+            .write(Proposal::keeping(entry))
             .with_leader(leader)
             .responder(responder)
             .await;

@@ -151,12 +151,7 @@ fn age_of(key: &[u8], value: &[u8]) -> Result<Vec<u8>> {
     let mut fields = Fields::of(key);
     let (actor, name, ordinal) = (fields.name()?, fields.name()?, fields.u32()?);
     let answer = StoredAnswer::decode(value).map_err(|error| violation(error.to_string()))?;
-    Ok(keys::idempotency_age(
-        answer.wall_time,
-        &actor,
-        &name,
-        ordinal,
-    ))
+    Ok(keys::idempotency_age(answer.wall_time, &actor, &name, ordinal).into())
 }
 
 /// Pieces refer to nothing. Any of them may be missing, because apply then rejects their envelope.

@@ -60,11 +60,30 @@ impl OwnVote {
     /// Returns this node's response to a node that needs a read index, which may be this node
     /// itself. Does not wait for the core.
     pub(crate) fn answer(&self) -> ConfirmResponse {
-        let (leader, inherited, voter_sets) = read_metrics(&self.core, |metrics| {
+        let (vote, read_index, voter_sets) = self.read(voter_sets);
+        ConfirmResponse {
+            vote: vote.as_ref().map(VoteRecord::from),
+            read_index,
+            voter_sets,
+        }
+    }
+
+    /// Returns the read index if this node leads, and its own vote is a quorum.
+    pub(crate) fn index_of_only_voter(&self) -> Option<LogIndex> {
+        let (_, read_index, is_only_voter) = self.read(|metrics| {
+            let sets = metrics.membership_config.membership().get_joint_config();
+            !sets.is_empty() && sets.iter().all(|ids| ids.iter().eq([&self.node_id]))
+        });
+        (is_only_voter && read_index > 0).then_some(read_index)
+    }
+
+    /// Returns the vote, the read index or 0, and what `voters` finds in the same metrics.
+    fn read<T>(&self, voters: impl FnOnce(&Metrics) -> T) -> (Option<Vote>, LogIndex, T) {
+        let (leader, inherited, voters) = read_metrics(&self.core, |metrics| {
             let leader = own_leadership(metrics);
             let is_new = leader != last_applied_leader(metrics);
             let inherited = metrics.last_log_index.filter(|_| is_new);
-            (leader, inherited.unwrap_or(0), voter_sets(metrics))
+            (leader, inherited.unwrap_or(0), voters(metrics))
         });
         let vote = self.log.vote();
         // The metrics may still show this node as the leader after it has voted for another one.
@@ -75,11 +94,7 @@ impl OwnVote {
             true => visible.max(inherited),
             false => 0,
         };
-        ConfirmResponse {
-            vote: vote.as_ref().map(VoteRecord::from),
-            read_index,
-            voter_sets,
-        }
+        (vote, read_index, voters)
     }
 }
 

@@ -96,20 +96,23 @@ mod tests {
         let row = || rows::table_prefix(7);
         let name = || catalog::table_name(1, "t");
         let put = |key| envelope(vec![change(key, Some(b"v"))], vec![]);
-        assert!(grows(&put(row())), "an insert or update");
-        let delete = change(row(), None);
+        assert!(grows(&put(row().into())), "an insert or update");
+        let delete = change(row().into(), None);
         assert!(!grows(&envelope(vec![delete.clone()], vec![])), "a delete");
-        let mixed = vec![delete, change(row(), Some(b"v"))];
+        let mixed = vec![delete, change(row().into(), Some(b"v"))];
         assert!(grows(&envelope(mixed, vec![])), "a transaction with both");
         let created = vec![Expectation::absent(name())];
-        let create = envelope(vec![change(name(), Some(b"v"))], created);
+        let create = envelope(vec![change(name().into(), Some(b"v"))], created);
         assert!(grows(&create), "CREATE TABLE");
         // DROP TOPIC and SET RETENTION change existing records.
-        assert!(!grows(&put(catalog::topic(1))), "ALTER TOPIC SET RETENTION");
-        assert!(!grows(&put(catalog::user("u"))), "ALTER USER");
+        assert!(
+            !grows(&put(catalog::topic(1).into())),
+            "ALTER TOPIC SET RETENTION"
+        );
+        assert!(!grows(&put(catalog::user("u").into())), "ALTER USER");
         for key in [catalog::user_settings("u"), catalog::dropped_user("u")] {
             let new = vec![Expectation::absent(key.clone())];
-            let written = envelope(vec![change(key, Some(b"v"))], new);
+            let written = envelope(vec![change(key.into(), Some(b"v"))], new);
             assert!(!grows(&written), "NOLOGIN and DROP USER");
         }
         let dropped = CommandKind::Write(Write {
@@ -134,7 +137,7 @@ mod tests {
         assert!(grows(&envelope(vec![fills], vec![])), "an index is built");
         let founding = vec![
             CommandKind::RegisterNode(RegisterNode::default()),
-            change(catalog::user("root"), Some(b"v")),
+            change(catalog::user("root").into(), Some(b"v")),
         ];
         let new = vec![Expectation::absent(catalog::user("root"))];
         assert!(!grows(&envelope(founding, new)), "a cluster is founded");

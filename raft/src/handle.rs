@@ -261,7 +261,7 @@ impl Raft {
 
     /// Watches keys that subscribers of rows depend on: those of the kinds `LastChange`, `Table`
     /// and `User`, and the prefix of all grants.
-    pub fn key_watch(&self, keys: Vec<Vec<u8>>) -> crate::state_machine::KeyWatch {
+    pub fn key_watch(&self, keys: Vec<storage::Key>) -> crate::state_machine::KeyWatch {
         self.replica.store.keys().watch(keys)
     }
 

@@ -118,9 +118,7 @@ impl ReadIndex {
         if !self.leadership.borrow().is_leader || self.requests.is_closed() {
             return None;
         }
-        let mut tally = Tally::default();
-        tally.count(self.own.node_id, self.own.answer());
-        tally.read_index()
+        self.own.index_of_only_voter()
     }
 
     /// Waits for the next round and returns its result.

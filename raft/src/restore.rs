@@ -41,7 +41,7 @@ impl Restore {
 
     /// Deletes a key. Call this only after the replay. Blocks on the disk.
     pub fn delete(&self, key: Vec<u8>) -> storage::Result<()> {
-        let ops = [Op::Delete { key }];
+        let ops = [Op::delete(key)];
         self.store.engine().write(&ops, Durability::Flushed)
     }
 

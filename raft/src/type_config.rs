@@ -1,6 +1,7 @@
 //! The types that openraft is instantiated with: log entries, their results, and the members.
 
 use std::fmt;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use openraft::OptionalSend;
@@ -85,22 +86,48 @@ impl fmt::Display for Member {
 
 /// A [`types::command::Entry`] in the log, as bytes. Clones share the bytes.
 ///
-/// Every node, including the leader, decodes an entry when it applies it. The decoded form is not
-/// kept, because the log holds its latest entries in memory and that form is several times larger.
-#[derive(Clone, PartialEq)]
+/// Only the leader that proposes an entry has its decoded form, and only until it applies the
+/// entry. The log holds its latest entries in memory, and that form is several times larger.
+#[derive(Clone)]
 pub struct Proposal {
     encoded: Bytes,
+    unapplied: Option<Arc<Mutex<Option<types::command::Entry>>>>,
+}
+
+impl PartialEq for Proposal {
+    fn eq(&self, other: &Proposal) -> bool {
+        self.encoded == other.encoded
+    }
 }
 
 impl Proposal {
-    /// Creates a proposal on the leader.
+    /// Encodes an entry.
     pub fn new(entry: &types::command::Entry) -> Proposal {
         Proposal::from_encoded(entry.encode_to_vec().into())
     }
 
+    /// Creates a proposal on the leader, which then need not decode it.
+    pub(crate) fn keeping(entry: types::command::Entry) -> Proposal {
+        let encoded = entry.encode_to_vec().into();
+        let unapplied = Some(Arc::new(Mutex::new(Some(entry))));
+        Proposal { encoded, unapplied }
+    }
+
     /// Creates a proposal from its encoded form, without decoding or copying it.
     pub fn from_encoded(encoded: Bytes) -> Proposal {
-        Proposal { encoded }
+        Proposal {
+            encoded,
+            unapplied: None,
+        }
+    }
+
+    /// Same as [`Proposal::decode`], but takes the decoded form from all clones.
+    pub(crate) fn into_entry(self) -> Result<types::command::Entry, UndecodableProposal> {
+        let kept = self
+            .unapplied
+            .as_ref()
+            .and_then(|entry| entry.lock().ok()?.take());
+        kept.map_or_else(|| self.decode(), Ok)
     }
 
     /// The encoded entry.

@@ -21,8 +21,8 @@ pub use plan::{
     default_isolation, defined_tables, every_user_params, job_answer, overlay, runs_query,
     session_defaults, skip_owner, steps_min,
 };
-pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
-pub use sql_catalog::catalog::{Catalog, Found};
+pub use sql_catalog::answer::{Answer, Columns, ResultColumn, Rows};
+pub use sql_catalog::catalog::{Catalog, Found, PROVISIONAL_INDEX};
 pub use sql_catalog::failure::{Failure, Result};
 pub use sql_catalog::locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 pub use sql_catalog::permissions::Permissions;

@@ -7,6 +7,7 @@
 //! and then into the snapshot. And [`Batch::into_ops`] can return all deleted ranges first,
 //! followed by one operation for each key.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Peekable;
@@ -15,10 +16,12 @@ use std::sync::Arc;
 
 use crate::chain;
 use crate::engine::{Direction, KeyRange, Op, Pair, Read, Scan, Snapshot};
+use crate::engine::{Visitor, visit_scan};
 use crate::error::Result;
+use crate::small_bytes::{Key, SmallBytes};
 
 /// The last change of a key: its new value, or none if it was deleted.
-type Change = Option<Vec<u8>>;
+type Change = Option<SmallBytes>;
 
 /// Changes on top of a snapshot, which are written atomically.
 ///
@@ -30,9 +33,9 @@ type Change = Option<Vec<u8>>;
 pub struct Batch {
     base: Arc<dyn Snapshot>,
     /// The last change of each key.
-    entries: BTreeMap<Vec<u8>, Change>,
+    entries: BTreeMap<Key, Change>,
     /// The start and the end of each deleted range.
-    deleted: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    deleted: BTreeMap<Key, Option<Key>>,
     journal: Vec<Undo>,
     open_savepoints: usize,
     size_bytes: usize,
@@ -60,18 +63,15 @@ pub struct Savepoint {
 /// The information for undoing one change.
 enum Undo {
     /// A key was changed. `before` is its previous change in the batch, if it had one.
-    Entry {
-        key: Vec<u8>,
-        before: Option<Change>,
-    },
+    Entry { key: Key, before: Option<Change> },
     /// A range was deleted.
     Range {
         /// Start of the range that was added to `deleted`.
-        start: Vec<u8>,
+        start: Key,
         /// The deleted ranges that were merged into the new one.
-        ranges: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        ranges: Vec<(Key, Option<Key>)>,
         /// The changes inside the range, which were removed from `entries`.
-        entries: Vec<(Vec<u8>, Change)>,
+        entries: Vec<(Key, Change)>,
     },
 }
 
@@ -112,21 +112,22 @@ impl Batch {
 
     fn chain(&mut self, kind: u8, key: &[u8], rest: &[u8]) {
         // Include the length of the key, so that different pairs never have the same bytes.
-        let key_len = (key.len() as u64).to_be_bytes();
-        self.digest = chain::link(self.digest, &[&[kind], &key_len, key, rest]);
+        let mut head = [kind; 9];
+        head[1..].copy_from_slice(&(key.len() as u64).to_be_bytes());
+        self.digest = chain::link(self.digest, &[&head, key, rest]);
     }
 
     /// Sets the value of a key.
-    pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        self.change(key, Some(value));
+    pub fn put(&mut self, key: impl Into<Key>, value: impl Into<SmallBytes>) {
+        self.change(key.into(), Some(value.into()));
     }
 
     /// Deletes a key.
-    pub fn delete(&mut self, key: Vec<u8>) {
-        self.change(key, None);
+    pub fn delete(&mut self, key: impl Into<Key>) {
+        self.change(key.into(), None);
     }
 
-    fn change(&mut self, key: Vec<u8>, change: Change) {
+    fn change(&mut self, key: Key, change: Change) {
         match &change {
             Some(value) => self.chain(change_kind::PUT, &key, value),
             None => self.chain(change_kind::DELETE, &key, &[]),
@@ -187,8 +188,8 @@ impl Batch {
     }
 
     /// Removes and returns the deleted ranges that overlap with `range`.
-    fn take_overlapping(&mut self, range: &KeyRange) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        let starts: Vec<Vec<u8>> = self
+    fn take_overlapping(&mut self, range: &KeyRange) -> Vec<(Key, Option<Key>)> {
+        let starts: Vec<Key> = self
             .deleted_over(range)
             .map(|(start, _)| start.clone())
             .collect();
@@ -202,7 +203,7 @@ impl Batch {
     fn deleted_over<'a>(
         &'a self,
         range: &'a KeyRange,
-    ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)> + 'a {
+    ) -> impl Iterator<Item = (&'a Key, &'a Option<Key>)> + 'a {
         self.deleted
             .range::<[u8], _>((Bound::Unbounded, end_bound(range.end.as_deref())))
             .rev()
@@ -212,12 +213,12 @@ impl Batch {
             })
     }
 
-    fn insert_deleted(&mut self, start: Vec<u8>, end: Option<Vec<u8>>) {
+    fn insert_deleted(&mut self, start: Key, end: Option<Key>) {
         self.size_bytes += range_bytes(&start, end.as_deref());
         self.deleted.insert(start, end);
     }
 
-    fn remove_deleted(&mut self, start: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+    fn remove_deleted(&mut self, start: &[u8]) -> Option<(Key, Option<Key>)> {
         let (start, end) = self.deleted.remove_entry(start)?;
         self.size_bytes -= range_bytes(&start, end.as_deref());
         Some((start, end))
@@ -392,11 +393,11 @@ impl Batch {
 }
 
 impl Read for Batch {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
         match self.entries.get(key) {
-            Some(change) => Ok(change.clone()),
+            Some(change) => Ok(change.as_deref().map(Cow::Borrowed)),
             None if self.is_deleted(key) => Ok(None),
-            None => self.base.get(key),
+            None => self.base.lookup(key),
         }
     }
 
@@ -412,6 +413,14 @@ impl Read for Batch {
             base: base.peekable(),
             failed: false,
         })
+    }
+
+    fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
+        let has_own = entries_in(&self.entries, range, direction).next().is_some();
+        match has_own || self.deleted_over(range).next().is_some() {
+            true => visit_scan(self.scan(range, direction), visitor),
+            false => self.base.visit(range, direction, visitor),
+        }
     }
 
     fn file_bytes(&self, range: &KeyRange) -> Result<u64> {
@@ -461,7 +470,7 @@ impl Iterator for Merged<'_> {
                 self.base.next();
             }
             if let Some((key, Some(value))) = self.own.next() {
-                return Some(Ok((key.clone(), value.clone())));
+                return Some(Ok((key.to_vec(), value.to_vec())));
             }
         }
         None
@@ -470,12 +479,12 @@ impl Iterator for Merged<'_> {
 
 /// The batch's changes in a range, in order.
 struct OwnChanges<'a> {
-    entries: Option<btree_map::Range<'a, Vec<u8>, Change>>,
+    entries: Option<btree_map::Range<'a, Key, Change>>,
     direction: Direction,
 }
 
 impl<'a> Iterator for OwnChanges<'a> {
-    type Item = (&'a Vec<u8>, &'a Change);
+    type Item = (&'a Key, &'a Change);
 
     fn next(&mut self) -> Option<Self::Item> {
         let entries = self.entries.as_mut()?;
@@ -487,7 +496,7 @@ impl<'a> Iterator for OwnChanges<'a> {
 }
 
 fn entries_in<'a>(
-    entries: &'a BTreeMap<Vec<u8>, Change>,
+    entries: &'a BTreeMap<Key, Change>,
     range: &KeyRange,
     direction: Direction,
 ) -> OwnChanges<'a> {
@@ -514,7 +523,7 @@ fn is_end_before(a: Option<&[u8]>, b: Option<&[u8]>) -> bool {
 }
 
 fn entry_bytes(key: &[u8], change: &Change) -> usize {
-    key.len() + change.as_ref().map_or(0, Vec::len)
+    key.len() + change.as_deref().map_or(0, <[u8]>::len)
 }
 
 fn range_bytes(start: &[u8], end: Option<&[u8]>) -> usize {

@@ -4,11 +4,13 @@
 //! tests and simulation, and can simulate a crash, which loses all data that was not synced or
 //! flushed. All calls are synchronous and may block.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::Result;
+use crate::small_bytes::{Key, SmallBytes};
 
 /// A key with its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
@@ -17,22 +19,22 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     /// The first key in the range.
-    pub start: Vec<u8>,
+    pub start: Key,
     /// The first key after the range. None if it extends to the end of the database.
-    pub end: Option<Vec<u8>>,
+    pub end: Option<Key>,
 }
 
 impl KeyRange {
     /// The range of all keys that start with `prefix`.
     pub fn prefix(prefix: &[u8]) -> KeyRange {
         KeyRange {
-            start: prefix.to_vec(),
+            start: prefix.into(),
             end: prefix_end(prefix),
         }
     }
 
     /// The range from `start` to before `end`.
-    pub fn new(start: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> KeyRange {
+    pub fn new(start: impl Into<Key>, end: impl Into<Key>) -> KeyRange {
         KeyRange {
             start: start.into(),
             end: Some(end.into()),
@@ -40,10 +42,9 @@ impl KeyRange {
     }
 
     /// The range that contains only this key.
-    pub fn only(key: Vec<u8>) -> KeyRange {
-        let mut end = key.clone();
-        end.push(0);
-        KeyRange::new(key, end)
+    pub fn only(key: impl Into<Key>) -> KeyRange {
+        let key = key.into();
+        KeyRange::new(key.clone(), key.with(&[0]))
     }
 
     /// Returns the only key that can be in the range. Returns None if there can be others.
@@ -73,15 +74,9 @@ impl KeyRange {
 }
 
 /// Returns the first key after all keys that start with `prefix`, or none if there is no such key.
-pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            return Some(end);
-        }
-    }
-    None
+pub fn prefix_end(prefix: &[u8]) -> Option<Key> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some(Key::from(&prefix[..last]).with(&[prefix[last] + 1]))
 }
 
 /// The direction of a scan.
@@ -103,8 +98,13 @@ pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 ///
 /// Snapshots implement it, and so does [`crate::batch::Batch`], which adds its own changes.
 pub trait Read {
-    /// Returns the value of a key.
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
+    /// Returns the value of a key. One that is in memory, such as a definition, is not copied.
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>>;
+
+    /// Returns a copy of the value of a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        Ok(self.lookup(key)?.map(Cow::into_owned))
+    }
 
     /// Returns the pairs in a range, ordered by key. The range must be inside one
     /// [key kind](crate::keys::Kind).
@@ -159,20 +159,33 @@ pub enum Op {
     /// Sets the value of a key.
     Put {
         /// The key.
-        key: Vec<u8>,
+        key: Key,
         /// The value.
-        value: Vec<u8>,
+        value: SmallBytes,
     },
     /// Deletes a key.
     Delete {
         /// The key.
-        key: Vec<u8>,
+        key: Key,
     },
     /// Deletes all keys in a range. The range must be inside one key kind, and must have an end.
     DeleteRange {
         /// The range.
         range: KeyRange,
     },
+}
+
+impl Op {
+    /// Returns the change that sets the value of a key.
+    pub fn put(key: impl Into<Key>, value: impl Into<SmallBytes>) -> Op {
+        let (key, value) = (key.into(), value.into());
+        Op::Put { key, value }
+    }
+
+    /// Returns the change that deletes a key.
+    pub fn delete(key: impl Into<Key>) -> Op {
+        Op::Delete { key: key.into() }
+    }
 }
 
 /// Determines when a write is durable.

@@ -37,12 +37,12 @@ impl FileCopy {
 
     /// Returns the key of its [`Kind::FileGarbage`].
     pub fn garbage_key(self) -> Vec<u8> {
-        catalog::of_file(Kind::FileGarbage, self.file, &self.to_bytes())
+        catalog::of_file(Kind::FileGarbage, self.file, &self.to_bytes()).into()
     }
 
     /// Returns the key of its [`Deleted`].
     pub fn deleted_key(self) -> Vec<u8> {
-        catalog::deleted_copy(&self.garbage_key())
+        catalog::deleted_copy(&self.garbage_key()).into()
     }
 
     /// Decodes a record of [`Kind::FileMove`].
@@ -186,7 +186,7 @@ pub fn walk(read: &dyn Read) -> Result<Vec<u8>> {
             return Ok(next.to_vec());
         }
     }
-    Ok(Kind::File.prefix())
+    Ok(Kind::File.prefix().into())
 }
 
 /// Returns the complete copy of a file, if it is in a bucket.

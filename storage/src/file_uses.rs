@@ -25,7 +25,7 @@ pub fn add(batch: &mut Batch, version: Version, holder: &[u8], row: &[u8]) -> Re
     let files = types::row::files(row).unwrap_or_default();
     if !files.is_empty() && position(batch)?.is_some() {
         for file in files.iter().filter_map(|(_, cell)| cell.file_id()) {
-            batch.put(catalog::file_use(file, holder), version.to_bytes().to_vec());
+            batch.put(catalog::file_use(file, holder), version.to_bytes());
         }
     }
     Ok(())

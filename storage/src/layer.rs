@@ -1,8 +1,10 @@
 //! Changes that are too many for a [`Batch`], and are kept in another engine instead.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use crate::Key;
 use crate::batch::Batch;
 use crate::engine::{Direction, KeyRange, Op, Pair, Read, Scan, Snapshot};
 use crate::error::Result;
@@ -45,12 +47,9 @@ impl Layer {
             Op::Put { key, mut value } => {
                 value.push(HAS_VALUE);
                 let key = self.key(&key);
-                Op::Put { key, value }
+                Op::put(key, value)
             }
-            Op::Delete { key } => Op::Put {
-                key: self.key(&key),
-                value: Vec::new(),
-            },
+            Op::Delete { key } => Op::put(self.key(&key), []),
             Op::DeleteRange { range } => {
                 let stored = self.range(&range);
                 deleted.push(range);
@@ -106,8 +105,8 @@ impl Layer {
         }))
     }
 
-    fn key(&self, key: &[u8]) -> Vec<u8> {
-        [&self.prefix, key].concat()
+    fn key(&self, key: &[u8]) -> Key {
+        Key::from(&self.prefix[..]).with(key)
     }
 
     fn range(&self, range: &KeyRange) -> KeyRange {
@@ -133,10 +132,10 @@ struct Layered {
 }
 
 impl Read for Layered {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
         match self.layer.get(key)? {
-            Some(change) => Ok(value_of(change)),
-            None => self.below.get(key),
+            Some(change) => Ok(value_of(change).map(Cow::Owned)),
+            None => self.below.lookup(key),
         }
     }
 
@@ -199,8 +198,8 @@ mod tests {
         let key = || (0..12_u8).prop_map(|key| vec![key]);
         let value = prop::collection::vec(any::<u8>(), 0..3);
         prop_oneof![
-            4 => (key(), value).prop_map(|(key, value)| Op::Put { key, value }),
-            2 => key().prop_map(|key| Op::Delete { key }),
+            4 => (key(), value).prop_map(|(key, value)| Op::put(key, value)),
+            2 => key().prop_map(Op::delete),
             1 => (0..12_u8, 1..4_u8).prop_map(|(start, keys)| Op::DeleteRange {
                 range: KeyRange::new([start], [start + keys]),
             }),

@@ -22,6 +22,7 @@ pub mod parts;
 pub mod purges;
 pub mod rocks;
 pub mod search;
+mod small_bytes;
 pub mod user_bytes;
 
 pub use batch::{Batch, Savepoint};
@@ -29,3 +30,4 @@ pub use engine::{
     Direction, Durability, Engine, KeyRange, Op, Pair, Read, Scan, Snapshot, Usage, Visitor,
 };
 pub use error::{Error, Result};
+pub use small_bytes::{Key, SmallBytes};

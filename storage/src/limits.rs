@@ -62,5 +62,7 @@ pub const CACHED_CHUNK_MIN_BYTES: u64 = 4_096;
 /// Maximum memory for the rows that were looked up last. They get a sixteenth of the state's cache.
 /// Beyond: the oldest ones are dropped.
 pub const RECENT_ROWS_MAX_BYTES: usize = 32 * MIB;
-/// Largest of those rows, with its key. Beyond: every lookup asks RocksDB.
+/// Memory for the counters that were looked up last. Beyond: the oldest are forgotten.
+pub const RECENT_COUNTERS_MAX_BYTES: usize = 256 * 1024;
+/// Largest row or counter that is kept, with its key. Beyond: every lookup asks RocksDB.
 pub const RECENT_ROW_MAX_BYTES: usize = 2 * 1024;

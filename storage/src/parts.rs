@@ -120,10 +120,7 @@ pub fn decode(part: &[u8]) -> Result<Vec<Op>> {
                         .to_owned(),
             });
         }
-        ops.push(Op::Put {
-            key: key.to_vec(),
-            value: value.to_vec(),
-        });
+        ops.push(Op::put(key.to_vec(), value.to_vec()));
     }
     Ok(ops)
 }
@@ -138,10 +135,7 @@ mod tests {
     use crate::memory::MemoryEngine;
 
     fn put(key: Vec<u8>, value: &[u8]) -> Op {
-        Op::Put {
-            key,
-            value: value.to_vec(),
-        }
+        Op::put(key, value.to_vec())
     }
 
     fn parts(engine: &MemoryEngine) -> Vec<Part> {
@@ -168,14 +162,14 @@ mod tests {
     fn a_copy_has_everything_except_the_identity_of_the_cluster() {
         let engine = MemoryEngine::new();
         let kept = [
-            put(meta::applied(), b"position"),
-            put(catalog::user("root"), b"account"),
-            put(topics::message(1, 0, 7), b"message"),
+            put(meta::applied().into(), b"position"),
+            put(catalog::user("root").into(), b"account"),
+            put(topics::message(1, 0, 7).into(), b"message"),
         ];
         let left_out = [
-            put(meta::cluster(), b"the key that signs tokens"),
-            put(catalog::node(1), b"nonce"),
-            put(catalog::node_nonce(b"nonce"), b"1"),
+            put(meta::cluster().into(), b"the key that signs tokens"),
+            put(catalog::node(1).into(), b"nonce"),
+            put(catalog::node_nonce(b"nonce").into(), b"1"),
         ];
         engine
             .write(&[&kept[..], &left_out].concat(), Durability::Flushed)
@@ -198,7 +192,7 @@ mod tests {
         let value = vec![7; 32 * 1024];
         let engine = MemoryEngine::new();
         let messages: Vec<Op> = (0..MESSAGES)
-            .map(|offset| put(topics::message(1, 0, 2 * offset), &value))
+            .map(|offset| put(topics::message(1, 0, 2 * offset).into(), &value))
             .collect();
         engine.write(&messages, Durability::Flushed).unwrap();
         let before = parts(&engine);
@@ -213,7 +207,7 @@ mod tests {
             );
         }
 
-        let added = put(topics::message(1, 0, 1), &value);
+        let added = put(topics::message(1, 0, 1).into(), &value);
         engine.write(&[added], Durability::Flushed).unwrap();
         let known: BTreeSet<Vec<u8>> = before.into_iter().map(|part| part.bytes).collect();
         let after = parts(&engine);

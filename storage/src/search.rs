@@ -140,9 +140,9 @@ pub fn ranges_beside(range: &KeyRange) -> Vec<KeyRange> {
         .as_ref()
         .filter(|end| Kind::of(end) == Some(Kind::Index));
     let moved = |kind: Kind| KeyRange {
-        start: with_kind(range.start.clone(), kind),
+        start: with_kind(range.start.to_vec(), kind).into(),
         end: match end {
-            Some(end) => Some(with_kind(end.clone(), kind)),
+            Some(end) => Some(with_kind(end.to_vec(), kind).into()),
             None => KeyRange::prefix(&kind.prefix()).end,
         },
     };
@@ -203,7 +203,7 @@ fn replace(
         bytes += key.len() + Version::LEN;
         match old.contains(lexeme) {
             true => batch.delete(key),
-            false => batch.put(key, version.to_bytes().to_vec()),
+            false => batch.put(key, version.to_bytes()),
         }
     }
     bytes
@@ -216,7 +216,7 @@ pub fn catch_up(batch: &mut Batch, version: Version, bytes: usize) -> Result<()>
     for pair in batch.scan(&range, Direction::Forward) {
         let (key, old) = pair?;
         if taken >= bytes {
-            range.end = Some(key);
+            range.end = Some(key.into());
             break;
         }
         let new = batch.get(&with_kind(key.clone(), Kind::Search))?;

@@ -48,7 +48,7 @@ pub fn log_limit(read: &dyn Read) -> Result<Option<u64>> {
 
 /// Returns the first key that is not counted yet, or `None` if nobody has a limit.
 pub fn cursor(read: &dyn Read) -> Result<Option<Vec<u8>>> {
-    if read.get(&keys::limit())?.is_none() {
+    if read.lookup(&keys::limit())?.is_none() {
         return Ok(None);
     }
     Ok(Some(read.get(&keys::cursor())?.unwrap_or_default()))

@@ -182,7 +182,7 @@ fn check_log(dir: &Path, acknowledged: u64) -> u64 {
     let mut model = Model::new();
     (1..=last).for_each(|index| write(&mut model, &log_ops(index)));
     let all = KeyRange {
-        start: Vec::new(),
+        start: Vec::new().into(),
         end: None,
     };
     let found: Model = snapshot
@@ -223,10 +223,10 @@ fn write(model: &mut Model, ops: &[Op]) {
     for op in ops {
         match op {
             Op::Put { key, value } => {
-                model.insert(key.clone(), value.clone());
+                model.insert(key.to_vec(), value.to_vec());
             }
             Op::Delete { key } => {
-                model.remove(key);
+                model.remove(&**key);
             }
             Op::DeleteRange { range } => model.retain(|key, _| !range.contains(key)),
         }
@@ -268,23 +268,17 @@ fn apply(state: &RocksEngine, index: u64) {
 /// The changes of the log for an entry: the entry and the committed index, and sometimes a purge.
 fn log_ops(index: u64) -> Vec<Op> {
     let mut ops = vec![
-        Op::Put {
-            key: log::entry(index),
-            value: payload(index),
-        },
-        Op::Put {
-            key: log::committed(),
-            value: index.to_be_bytes().to_vec(),
-        },
+        Op::put(log::entry(index), payload(index)),
+        Op::put(log::committed(), index.to_be_bytes().to_vec()),
     ];
     if index.is_multiple_of(50) && index > KEEP {
         ops.push(Op::DeleteRange {
             range: log::entries(0, index - KEEP),
         });
-        ops.push(Op::Put {
-            key: log::purged(),
-            value: (index - KEEP).to_be_bytes().to_vec(),
-        });
+        ops.push(Op::put(
+            log::purged(),
+            (index - KEEP).to_be_bytes().to_vec(),
+        ));
     }
     ops
 }
@@ -293,24 +287,15 @@ fn log_ops(index: u64) -> Vec<Op> {
 fn large_ops(index: u64) -> Vec<Op> {
     let mut random = Random(index);
     let words = LARGE_BYTES / size_of::<u64>();
-    let message = (0..words)
+    let message: Vec<u8> = (0..words)
         .flat_map(|_| random.next().to_be_bytes())
         .collect();
     let stamp = index.to_be_bytes().to_vec();
     let row = rows::row(1, None, [&Value::BigInt(index.cast_signed())]);
     vec![
-        Op::Put {
-            key: meta::applied(),
-            value: stamp.clone(),
-        },
-        Op::Put {
-            key: row,
-            value: stamp,
-        },
-        Op::Put {
-            key: topics::message(1, 0, index),
-            value: message,
-        },
+        Op::put(meta::applied(), stamp.clone()),
+        Op::put(row, stamp),
+        Op::put(topics::message(1, 0, index), message),
     ]
 }
 
@@ -319,28 +304,16 @@ fn state_ops(index: u64) -> Vec<Op> {
     let mut random = Random(index);
     let stamp = index.to_be_bytes().to_vec();
     let mut ops = vec![
-        Op::Put {
-            key: meta::applied(),
-            value: stamp.clone(),
-        },
-        Op::Put {
-            key: topics::message(1, 0, index),
-            value: payload(index),
-        },
-        Op::Put {
-            key: topics::tail(1, 0),
-            value: stamp.clone(),
-        },
+        Op::put(meta::applied(), stamp.clone()),
+        Op::put(topics::message(1, 0, index), payload(index)),
+        Op::put(topics::tail(1, 0), stamp.clone()),
     ];
     for _ in 0..random.below(8) {
         let id = Value::BigInt(random.below(40).cast_signed());
         let key = rows::row(1, None, [&id]);
         ops.push(match random.below(3) {
-            0 => Op::Delete { key },
-            _ => Op::Put {
-                key,
-                value: stamp.clone(),
-            },
+            0 => Op::delete(key),
+            _ => Op::put(key, stamp.clone()),
         });
     }
     if index.is_multiple_of(20) {

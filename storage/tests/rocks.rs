@@ -16,10 +16,10 @@ const VALUE_BYTES: usize = 8 << 10;
 const RECORDS: u64 = 20;
 
 fn put(index: u64) -> [Op; 1] {
-    [Op::Put {
-        key: index.to_be_bytes().to_vec(),
-        value: vec![index as u8; VALUE_BYTES],
-    }]
+    [Op::put(
+        index.to_be_bytes().to_vec(),
+        vec![index as u8; VALUE_BYTES],
+    )]
 }
 
 /// Creates a log with [`RECORDS`] synced records and closes it. Returns the path of its WAL.
@@ -123,10 +123,7 @@ fn a_reopened_state_has_flushed_data_and_detects_damage() {
     let dir = tempfile::tempdir().unwrap();
     let state = RocksEngine::open_state(dir.path()).unwrap();
     let value = vec![7; VALUE_BYTES];
-    let op = Op::Put {
-        key: meta::applied(),
-        value: value.clone(),
-    };
+    let op = Op::put(meta::applied(), value.clone());
     state.write(&[op], Durability::Flushed).unwrap();
     state.flush().unwrap();
     drop(state);
@@ -177,7 +174,7 @@ fn a_state_opens_few_of_its_tables_but_checks_the_size_of_all() {
         let key = [&Kind::Row.prefix()[..], &[number]].concat();
         let value = Vec::new();
         state
-            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .write(&[Op::put(key, value)], Durability::Flushed)
             .unwrap();
         state.flush().unwrap();
     }
@@ -208,10 +205,7 @@ fn a_state_opens_few_of_its_tables_but_checks_the_size_of_all() {
 fn a_state_with_a_missing_table_does_not_open() {
     let dir = tempfile::tempdir().unwrap();
     let state = RocksEngine::open_state(dir.path()).unwrap();
-    let op = Op::Put {
-        key: meta::applied(),
-        value: Vec::new(),
-    };
+    let op = Op::put(meta::applied(), Vec::new());
     state.write(&[op], Durability::Flushed).unwrap();
     state.flush().unwrap();
     drop(state);
@@ -239,14 +233,9 @@ fn the_state_refuses_synced_writes_and_unknown_keys() {
         let state = RocksEngine::open_state(dir.path()).unwrap();
         (dir, state)
     };
-    let put = |key: Vec<u8>| {
-        [Op::Put {
-            key,
-            value: Vec::new(),
-        }]
-    };
+    let put = |key: Vec<u8>| [Op::put(key, Vec::new())];
     let (_dir, state) = open();
-    let refused = state.write(&put(meta::applied()), Durability::Synced);
+    let refused = state.write(&put(meta::applied().into()), Durability::Synced);
     assert!(refused.unwrap_err().to_string().contains("no WAL"));
     let (_dir, state) = open();
     let refused = state.write(&put(b"unknown".to_vec()), Durability::Flushed);
@@ -300,16 +289,13 @@ fn a_scan_of_group_keys_reads_no_deleted_keys() {
     let segment = |offset| topics::segment(1, "g", 0, offset);
     let row = |number: u64| [&Kind::Row.prefix()[..], &number.to_be_bytes()].concat();
     for number in 0..=DELETED {
-        let put = |key| Op::Put {
-            key,
-            value: vec![1],
-        };
-        let ops = [put(segment(number)), put(row(number))];
+        let put = |key| Op::put(key, vec![1]);
+        let ops = [put(segment(number)), put(row(number).into())];
         state.write(&ops, Durability::Flushed).unwrap();
     }
     for number in 0..DELETED {
-        let delete = |key| Op::Delete { key };
-        let ops = [delete(segment(number)), delete(row(number))];
+        let delete = |key| Op::delete(key);
+        let ops = [delete(segment(number)), delete(row(number).into())];
         state.write(&ops, Durability::Flushed).unwrap();
     }
     for reopened in [false, true] {
@@ -326,7 +312,7 @@ fn a_scan_of_group_keys_reads_no_deleted_keys() {
             (pairs.unwrap(), deleted)
         };
         let (found, deleted) = read(Kind::Segment);
-        assert_eq!(found, [(segment(DELETED), vec![1])]);
+        assert_eq!(found, [(segment(DELETED).to_vec(), vec![1])]);
         assert_eq!(deleted, 0);
         let (found, deleted) = read(Kind::Row);
         assert_eq!(found, [(row(DELETED), vec![1])]);

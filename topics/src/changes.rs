@@ -124,13 +124,13 @@ fn append(
 ) -> Result<()> {
     let last = keys::last_change(table, owner);
     change.previous = batch.get(&last)?.unwrap_or_default();
-    batch.put(last, at.to_bytes().to_vec());
+    batch.put(last, at.to_bytes());
     let (key, value) = (
         keys::change(table, period, owner, at),
         change.encode_to_vec(),
     );
     let bytes = period_bytes(batch, table, period)? + (key.len() + value.len()) as u64;
-    batch.put(keys::period(table, period), bytes.to_be_bytes().to_vec());
+    batch.put(keys::period(table, period), bytes.to_be_bytes());
     batch.put(key, value);
     Ok(())
 }
@@ -151,7 +151,7 @@ pub fn purge(batch: &mut Batch, user: &str, key: &[u8]) -> Result<()> {
     let empty = empty.encode_to_vec();
     let freed = stored.len().saturating_sub(empty.len()) as u64;
     let bytes = period_bytes(batch, table, period)?.saturating_sub(freed);
-    batch.put(keys::period(table, period), bytes.to_be_bytes().to_vec());
+    batch.put(keys::period(table, period), bytes.to_be_bytes());
     batch.put(key.to_vec(), empty);
     Ok(())
 }

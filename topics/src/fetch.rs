@@ -1,8 +1,10 @@
 //! Reads the messages of a partition, and finds offsets by time. The floor of a partition is the
 //! first offset that still exists.
 
+use std::ops::ControlFlow;
 use std::ops::Range;
 
+use storage::Key;
 use storage::keys;
 use storage::{Direction, Error, KeyRange, Read};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
@@ -18,7 +20,7 @@ pub struct Fetched {
     pub offset: Offset,
     /// Number of deliveries to the group, including this one; 0 without a group.
     pub deliveries: u32,
-    key: Vec<u8>,
+    key: Key,
     stored: Vec<u8>,
 }
 
@@ -190,31 +192,41 @@ fn read_range(
         keys::topics::message(topic, partition, range.start),
         keys::topics::message(topic, partition, range.end),
     );
-    let mut pairs = read.scan(&keys, Direction::Forward);
-    for offset in range {
-        if remaining.limit == 0 || (remaining.bytes == 0 && !out.is_empty()) {
-            return Ok(Some(offset));
-        }
-        let (key, stored) = pairs
-            .next()
-            .transpose()?
-            .ok_or_else(|| missing(&keys, offset))?;
-        if key != keys::topics::message(topic, partition, offset) {
-            return Err(missing(&keys, offset));
-        }
-        if stored.len() > remaining.bytes && !out.is_empty() {
-            return Ok(Some(offset));
-        }
-        remaining.limit -= 1;
-        remaining.bytes = remaining.bytes.saturating_sub(stored.len());
-        out.push(Fetched {
-            offset,
-            deliveries,
-            key,
-            stored,
-        });
+    let has_room = |remaining: &Remaining, out: &[Fetched]| {
+        remaining.limit > 0 && (remaining.bytes > 0 || out.is_empty())
+    };
+    let (mut offset, mut is_full) = (range.start, !has_room(remaining, out));
+    if is_full {
+        return Ok(Some(offset));
     }
-    Ok(None)
+    read.visit(&keys, Direction::Forward, &mut |found, stored| {
+        let key = keys::topics::message(topic, partition, offset);
+        if key != found {
+            return ControlFlow::Break(());
+        }
+        is_full = stored.len() > remaining.bytes && !out.is_empty();
+        if !is_full {
+            remaining.limit -= 1;
+            remaining.bytes = remaining.bytes.saturating_sub(stored.len());
+            out.push(Fetched {
+                offset,
+                deliveries,
+                key,
+                stored: stored.to_vec(),
+            });
+            offset += 1;
+            is_full = !has_room(remaining, out);
+        }
+        match is_full || offset == range.end {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    })?;
+    match offset == range.end {
+        true => Ok(None),
+        false if is_full => Ok(Some(offset)),
+        false => Err(missing(&keys, offset)),
+    }
 }
 
 /// The error for a missing offset. Offsets have no gaps, so the state is damaged.

@@ -128,7 +128,9 @@ fn sweep(batch: &mut Batch, topic: TopicId, now: LeaseTimeMs) -> Result<()> {
     let prefix = keys::counts(topic);
     let place = batch.get(&prefix)?;
     let range = KeyRange {
-        start: (place.clone()).unwrap_or_else(|| [&prefix[..], &[0]].concat()),
+        start: (place.clone())
+            .unwrap_or_else(|| [&prefix[..], &[0]].concat())
+            .into(),
         ..KeyRange::prefix(&prefix)
     };
     let next = batch.scan(&range, Direction::Forward);

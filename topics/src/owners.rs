@@ -16,7 +16,7 @@ pub fn mark(
     offset: Offset,
 ) {
     if Feature::OwnerMarks.is_in(at.apply_version) {
-        batch.put(last_owned(topic, partition), offset.to_be_bytes().to_vec());
+        batch.put(last_owned(topic, partition), offset.to_be_bytes());
     }
 }
 

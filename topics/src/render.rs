@@ -8,12 +8,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use smallvec::SmallVec;
 use storage::{Error, Read, keys};
 use types::cell::{JsonStyle, push_json_string, write_json};
 use types::command::NO_TABLE;
 use types::enum_type::{EnumType, add_label};
 use types::ids::{ColumnId, TableId, Version};
 use types::row;
+use types::row::Field;
 use types::schema::{PayloadMode, RowOp, Table};
 use types::value::Value;
 
@@ -63,6 +65,19 @@ impl<'r> Renderer<'r> {
     /// All errors stop the node. [`Error::Corrupt`] if a row or a table definition is damaged or
     /// missing. [`Error::Foreign`] if the message needs a newer renderer.
     pub fn payload(&mut self, message: &Message<'_>) -> storage::Result<String> {
+        let mut payload = String::new();
+        self.write_payload(message, &mut payload).map(|()| payload)
+    }
+
+    /// Appends the [payload](Renderer::payload) of a message to `out`.
+    ///
+    /// # Errors
+    /// The errors of [`Renderer::payload`].
+    pub fn write_payload(
+        &mut self,
+        message: &Message<'_>,
+        out: &mut String,
+    ) -> storage::Result<()> {
         if message.renderer != RENDERER_VERSION {
             return Err(Error::Foreign {
                 what: format!(
@@ -72,18 +87,18 @@ impl<'r> Renderer<'r> {
             });
         }
         if message.table_id == NO_TABLE {
-            let text = String::from_utf8(main_image(message)?.to_vec());
-            return text.map_err(|_| Error::Corrupt {
-                what: "the payload of a published message is not UTF-8".to_owned(),
-            });
+            let text = str::from_utf8(main_image(message)?);
+            return text
+                .map(|text| out.push_str(text))
+                .map_err(|_| Error::Corrupt {
+                    what: "the payload of a published message is not UTF-8".to_owned(),
+                });
         }
-        let mut out = String::with_capacity(256);
         match message.payload {
-            PayloadMode::Full => self.full(message, &mut out)?,
-            PayloadMode::Key => self.key_columns(message, &mut out)?,
-            PayloadMode::Diff => self.diff(message, &mut out)?,
+            PayloadMode::Full => self.full(message, out),
+            PayloadMode::Key => self.key_columns(message, out),
+            PayloadMode::Diff => self.diff(message, out),
         }
-        Ok(out)
     }
 
     /// Returns the key of a message, or `None` if it has none.
@@ -93,7 +108,7 @@ impl<'r> Renderer<'r> {
     pub fn key<'m>(&mut self, message: &Message<'m>) -> storage::Result<Option<&'m str>> {
         // Messages of a table without a primary key have an empty key. But a primary key can also
         // be an empty text, so an empty key requires a look at the table.
-        if message.notes()?.has_no_key {
+        if !message.notes.is_empty() && message.notes()?.has_no_key {
             return Ok(None);
         }
         let is_key = !message.key.is_empty() || {
@@ -112,11 +127,7 @@ impl<'r> Renderer<'r> {
             return Ok(Vec::new());
         }
         let row = self.row(message, main_image(message)?)?;
-        Ok(row
-            .definition
-            .key()
-            .map(|of| row.value(of).clone())
-            .collect())
+        Ok(row.definition.key().map(|of| row.value(of)).collect())
     }
 
     /// Returns the version of the table whose columns the payload of a message has, or `None` for
@@ -194,11 +205,12 @@ impl<'r> Renderer<'r> {
         Ok(())
     }
 
-    fn row(&mut self, message: &Message<'_>, image: &[u8]) -> storage::Result<Row> {
+    fn row<'i>(&mut self, message: &Message<'_>, image: &'i [u8]) -> storage::Result<Row<'i>> {
         let damaged = |_| damaged(message);
         let schema_version = row::schema_version(image).map_err(damaged)?;
         let definition = self.definition(message.table_id, schema_version)?;
-        let mut fields = row::decode(image).map_err(damaged)?;
+        let mut fields = SmallVec::new();
+        row::visit_fields(image, |id, field| fields.push((id, field))).map_err(damaged)?;
         definition.add_labels(&mut fields).map_err(damaged)?;
         Ok(Row { definition, fields })
     }
@@ -212,7 +224,7 @@ impl<'r> Renderer<'r> {
         };
         let stored = self
             .read
-            .get(&keys::catalog::table_version(table, version))?
+            .lookup(&keys::catalog::table_version(table, version))?
             .ok_or_else(|| unreadable("is missing"))?;
         let (written, json) = Version::split(&stored).ok_or_else(|| unreadable("is too short"))?;
         let id = (table, version);
@@ -258,13 +270,15 @@ impl Definitions {
 /// A table definition, prepared for rendering.
 struct Definition {
     table: Arc<Table>,
-    qualified_name: String,
+    /// The field `_table` as JSON.
+    table_field: String,
     columns: Vec<ColumnText>,
 }
 
 struct ColumnText {
     id: ColumnId,
-    name: String,
+    /// The name as JSON, with the colon after it.
+    label: String,
     /// The type of the values, if it is an enum type.
     enum_type: Option<Arc<EnumType>>,
     missing: Value,
@@ -291,14 +305,14 @@ impl Definition {
                 }
                 Ok(ColumnText {
                     id: column.id,
-                    name: column.name.clone(),
+                    label: quoted(&column.name) + ":",
                     enum_type: column.enum_type.clone(),
                     missing,
                 })
             })
             .collect::<Result<_, row::MalformedRow>>()?;
         Ok(Definition {
-            qualified_name: table.qualified_name(),
+            table_field: format!("\"_table\":{}", quoted(&table.qualified_name())),
             columns,
             table: Arc::new(table),
         })
@@ -306,10 +320,10 @@ impl Definition {
 
     /// Adds the labels of enum values, as they were when the row was written. Values of dropped
     /// columns get no label, because messages do not show them.
-    fn add_labels(&self, fields: &mut [(ColumnId, Value)]) -> Result<(), row::MalformedRow> {
+    fn add_labels(&self, fields: &mut [(ColumnId, Field<'_>)]) -> Result<(), row::MalformedRow> {
         for column in self.columns.iter().filter(|c| c.enum_type.is_some()) {
             let field = fields.iter_mut().find(|(id, _)| *id == column.id);
-            if let Some((_, value)) = field
+            if let Some((_, Field::Other(value))) = field
                 && !add_label(column.enum_type.as_ref(), value)
             {
                 return Err(row::MalformedRow);
@@ -319,31 +333,49 @@ impl Definition {
     }
 
     fn write_table(&self, out: &mut String) {
-        out.push_str("\"_table\":");
-        push_json_string(out, &self.qualified_name);
+        out.push_str(&self.table_field);
     }
 }
 
 /// A decoded row image.
-struct Row {
+struct Row<'i> {
     definition: Arc<Definition>,
     /// In ascending order of column id.
-    fields: Vec<(ColumnId, Value)>,
+    fields: SmallVec<[(ColumnId, Field<'i>); 12]>,
 }
 
-impl Row {
-    fn value<'a>(&'a self, column: &'a ColumnText) -> &'a Value {
-        match self.fields.binary_search_by_key(&column.id, |(id, _)| *id) {
-            Ok(at) => &self.fields[at].1,
-            Err(_) => &column.missing,
+impl Row<'_> {
+    fn field(&self, column: &ColumnText) -> Option<&Field<'_>> {
+        let at = self.fields.binary_search_by_key(&column.id, |(id, _)| *id);
+        Some(&self.fields[at.ok()?].1)
+    }
+
+    fn value(&self, column: &ColumnText) -> Value {
+        match self.field(column) {
+            Some(Field::Text(text)) => Value::Text((*text).to_owned()),
+            Some(Field::Other(value)) => value.clone(),
+            None => column.missing.clone(),
+        }
+    }
+
+    fn write_value(&self, column: &ColumnText, out: &mut String) {
+        match self.field(column) {
+            Some(Field::Text(text)) => push_json_string(out, text),
+            Some(Field::Other(value)) => write_json(value, JsonStyle::Payload, out),
+            None => write_json(&column.missing, JsonStyle::Payload, out),
         }
     }
 
     fn write_field(&self, column: &ColumnText, out: &mut String) {
-        push_json_string(out, &column.name);
-        out.push(':');
-        write_json(self.value(column), JsonStyle::Payload, out);
+        out.push_str(&column.label);
+        self.write_value(column, out);
     }
+}
+
+fn quoted(name: &str) -> String {
+    let mut json = String::new();
+    push_json_string(&mut json, name);
+    json
 }
 
 /// Returns the row image for the payload modes `full` and `key`.
@@ -371,12 +403,12 @@ fn no_image(message: &Message<'_>) -> Error {
 /// itself.
 fn changed_columns<'d>(
     definition: &'d Definition,
-    before: &Row,
-    after: &Row,
+    before: &Row<'_>,
+    after: &Row<'_>,
 ) -> Vec<&'d ColumnText> {
-    let json = |row: &Row, column| {
+    let json = |row: &Row<'_>, column| {
         let mut text = String::new();
-        write_json(row.value(column), JsonStyle::Payload, &mut text);
+        row.write_value(column, &mut text);
         text
     };
     definition
@@ -386,7 +418,7 @@ fn changed_columns<'d>(
         .collect()
 }
 
-fn write_side(row: Option<&Row>, columns: &[&ColumnText], out: &mut String) {
+fn write_side(row: Option<&Row<'_>>, columns: &[&ColumnText], out: &mut String) {
     let Some(row) = row else {
         out.push_str("null");
         return;

@@ -36,7 +36,7 @@ impl Tail {
         topic: TopicId,
         partition: PartitionId,
     ) -> storage::Result<Tail> {
-        match read.get(&keys::topics::tail(topic, partition))? {
+        match read.lookup(&keys::topics::tail(topic, partition))? {
             None => Ok(Tail::default()),
             Some(stored) => Tail::decode(&stored),
         }
@@ -50,18 +50,19 @@ impl Tail {
             self.chain,
             self.floor_chain,
         ];
-        let stored = fields.map(u64::to_be_bytes).concat();
-        batch.put(keys::topics::tail(topic, partition), stored);
+        let stored = fields.map(u64::to_be_bytes);
+        batch.put(keys::topics::tail(topic, partition), stored.as_flattened());
     }
 
     pub(crate) fn decode(stored: &[u8]) -> storage::Result<Tail> {
         let (fields, rest) = stored.as_chunks::<8>();
-        let fields: Vec<u64> = fields
-            .iter()
-            .map(|field| u64::from_be_bytes(*field))
-            .collect();
-        match *fields {
-            [earliest, next, bytes, chain, floor_chain] if earliest <= next && rest.is_empty() => {
+        let fields = fields
+            .as_array()
+            .map(|fields| fields.map(u64::from_be_bytes));
+        match fields {
+            Some([earliest, next, bytes, chain, floor_chain])
+                if earliest <= next && rest.is_empty() =>
+            {
                 Ok(Tail {
                     earliest,
                     next,

@@ -142,13 +142,7 @@ fn a_read_detects_missing_and_damaged_messages() {
     let mut value = engine.snapshot().get(&key).unwrap().unwrap();
     value[20] ^= 1;
     engine
-        .write(
-            &[Op::Put {
-                key: key.clone(),
-                value,
-            }],
-            Durability::Flushed,
-        )
+        .write(&[Op::put(key.clone(), value)], Durability::Flushed)
         .unwrap();
     let messages = fetch::fetch(&*engine.snapshot(), 1, 0, 0, 100, usize::MAX).unwrap();
     let readable: Vec<bool> = messages.iter().map(|m| m.message().is_ok()).collect();
@@ -157,7 +151,7 @@ fn a_read_detects_missing_and_damaged_messages() {
     for lost in [3, 4] {
         let key = keys::topics::message(1, 0, lost);
         engine
-            .write(&[Op::Delete { key }], Durability::Flushed)
+            .write(&[Op::delete(key)], Durability::Flushed)
             .unwrap();
         let error = fetch::fetch(&*engine.snapshot(), 1, 0, 0, 100, usize::MAX).unwrap_err();
         assert!(error.to_string().contains("offset 3 is missing"), "{error}");

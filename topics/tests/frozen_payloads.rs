@@ -103,10 +103,10 @@ fn engine() -> MemoryEngine {
             .to_bytes()
             .to_vec();
             value.extend_from_slice(&serde_json::to_vec(table).unwrap());
-            Op::Put {
-                key: keys::catalog::table_version(table.id, table.schema_version),
+            Op::put(
+                keys::catalog::table_version(table.id, table.schema_version),
                 value,
-            }
+            )
         })
         .collect();
     engine.write(&ops, Durability::Flushed).unwrap();
@@ -320,10 +320,7 @@ fn values_of_every_type() {
     let mut value = Version::default().to_bytes().to_vec();
     value.extend_from_slice(&serde_json::to_vec(&table).unwrap());
     let engine = MemoryEngine::new();
-    let put = Op::Put {
-        key: keys::catalog::table_version(9, 1),
-        value,
-    };
+    let put = Op::put(keys::catalog::table_version(9, 1), value);
     engine.write(&[put], Durability::Flushed).unwrap();
     let image = row::encode(1, (1..).zip(&values).map(|(id, (_, _, value))| (id, value)));
     let message = Message {
@@ -374,10 +371,7 @@ fn an_enum_value_has_the_label_that_it_had_when_the_row_was_written() {
         let mut stored = Version::default().to_bytes().to_vec();
         let table = table(version, vec![column], vec![]);
         stored.extend_from_slice(&serde_json::to_vec(&table).unwrap());
-        Op::Put {
-            key: keys::catalog::table_version(9, version),
-            value: stored,
-        }
+        Op::put(keys::catalog::table_version(9, version), stored)
     };
     let engine = MemoryEngine::new();
     let definitions = [definition(1, mood.clone()), definition(2, renamed)];
@@ -436,7 +430,7 @@ fn a_definition_is_parsed_again_after_its_record_has_changed() {
         value.extend_from_slice(&serde_json::to_vec(&table).unwrap());
         let key = keys::catalog::table_version(9, 1);
         engine
-            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .write(&[Op::put(key, value)], Durability::Flushed)
             .unwrap();
         let expected = format!(r#"{{"{name}":"x","_table":"demo.messages","_deleted":false}}"#);
         for _repeated in 0..2 {

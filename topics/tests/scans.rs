@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic makes the test fail")]
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -43,9 +44,9 @@ struct World {
 struct Counted(Arc<dyn Snapshot>, Arc<AtomicU64>);
 
 impl Read for Counted {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         self.1.fetch_add(1, Ordering::Relaxed);
-        self.0.get(key)
+        self.0.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

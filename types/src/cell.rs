@@ -6,7 +6,7 @@
 
 use std::fmt::Write;
 
-use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, TimeDelta, Timelike};
+use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, TimeDelta, Timelike};
 
 use crate::infinity;
 use crate::value::Value;
@@ -25,9 +25,9 @@ pub fn write_json(value: &Value, style: JsonStyle, out: &mut String) {
     match value {
         Value::Null => out.push_str("null"),
         Value::Boolean(v) => out.push_str(if *v { "true" } else { "false" }),
-        Value::SmallInt(v) => push_display(out, v),
-        Value::Int(v) => push_display(out, v),
-        Value::BigInt(v) => push_quoted(out, v),
+        Value::SmallInt(v) => push_integer(out, *v),
+        Value::Int(v) => push_integer(out, *v),
+        Value::BigInt(v) => in_quotes(out, |out| push_integer(out, *v)),
         Value::Float(v) => push_float(out, f64::from(*v), serde_json::to_string(v)),
         Value::Double(v) => push_float(out, *v, serde_json::to_string(v)),
         Value::Json(text) => match style {
@@ -50,12 +50,11 @@ pub fn write_json(value: &Value, style: JsonStyle, out: &mut String) {
         Value::Numeric(v) => push_quoted(out, v),
         Value::Interval(v) => push_quoted(out, v),
         Value::Opaque(v) => push_json_string(out, &v.to_string()),
-        Value::Decimal { .. }
-        | Value::Timestamp(_)
-        | Value::DateTime(_)
-        | Value::Date(_)
-        | Value::Time(_)
-        | Value::Uuid(_) => push_quoted(out, &to_text(value)),
+        Value::Timestamp(v) | Value::DateTime(v) => in_quotes(out, |out| push_timestamp(out, *v)),
+        Value::Uuid(v) => push_quoted(out, &uuid::Uuid::from_bytes(*v)),
+        Value::Decimal { .. } | Value::Date(_) | Value::Time(_) => {
+            push_quoted(out, &to_text(value));
+        }
     }
 }
 
@@ -108,20 +107,49 @@ pub fn to_text(value: &Value) -> String {
 /// are `infinity` and `-infinity`. Other times outside of chrono's range (about ±262 000 years) are
 /// limited to that range.
 pub fn timestamp_text(micros: i64) -> String {
+    let mut text = String::with_capacity("2026-04-18T12:00:00.000001Z".len());
+    push_timestamp(&mut text, micros);
+    text
+}
+
+/// Appends the text of [`timestamp_text`]. chrono's own formats need a string for each value.
+fn push_timestamp(out: &mut String, micros: i64) {
     if let Some(infinite) = infinity::of_time(micros) {
-        return infinite.to_owned();
+        return out.push_str(infinite);
     }
     let clamped = micros.clamp(
         DateTime::<chrono::Utc>::MIN_UTC.timestamp_micros(),
         DateTime::<chrono::Utc>::MAX_UTC.timestamp_micros(),
     );
     let instant = DateTime::from_timestamp_micros(clamped).unwrap_or(DateTime::UNIX_EPOCH);
-    let format = if instant.nanosecond() == 0 {
-        SecondsFormat::Secs
-    } else {
-        SecondsFormat::Micros
-    };
-    instant.to_rfc3339_opts(format, true)
+    let time = instant.naive_utc();
+    match u32::try_from(time.year()) {
+        Ok(year @ ..=9_999) => push_digits::<4>(out, year),
+        _ => push_display(out, &format_args!("{:+05}", time.year())),
+    }
+    let (hour, minute, second) = (time.hour(), time.minute(), time.second());
+    for (separator, number) in [
+        ('-', time.month()),
+        ('-', time.day()),
+        ('T', hour),
+        (':', minute),
+        (':', second),
+    ] {
+        out.push(separator);
+        push_digits::<2>(out, number);
+    }
+    if time.nanosecond() > 0 {
+        out.push('.');
+        push_digits::<6>(out, time.nanosecond() / 1_000);
+    }
+    out.push('Z');
+}
+
+/// Appends the last `COUNT` digits of a number, with leading zeros.
+fn push_digits<const COUNT: u32>(out: &mut String, number: u32) {
+    for place in (0..COUNT).rev() {
+        out.push(char::from(b'0' + (number / 10_u32.pow(place) % 10) as u8));
+    }
 }
 
 /// Formats a date. An infinite date is `infinity` or `-infinity`. Other dates outside of chrono's
@@ -177,7 +205,7 @@ fn push_bytes(out: &mut String, bytes: &[u8]) {
         if i > 0 {
             out.push(',');
         }
-        push_display(out, byte);
+        push_integer(out, *byte);
     }
     out.push(']');
 }
@@ -191,8 +219,8 @@ pub fn push_json_string(out: &mut String, text: &str) {
         .bytes()
         .fold(false, |found, byte| found | is_escaped(byte));
     if !has_escapes {
-        out.extend(["\"", text, "\""]);
-        return;
+        out.reserve(text.len() + 2);
+        return in_quotes(out, |out| out.push_str(text));
     }
     match serde_json::to_string(text) {
         Ok(quoted) => out.push_str(&quoted),
@@ -200,9 +228,18 @@ pub fn push_json_string(out: &mut String, text: &str) {
     }
 }
 
+/// Appends an integer in decimal digits.
+pub fn push_integer(out: &mut String, number: impl itoa::Integer) {
+    out.push_str(itoa::Buffer::new().format(number));
+}
+
 fn push_quoted(out: &mut String, value: &impl std::fmt::Display) {
+    in_quotes(out, |out| push_display(out, value));
+}
+
+fn in_quotes(out: &mut String, push: impl FnOnce(&mut String)) {
     out.push('"');
-    push_display(out, value);
+    push(out);
     out.push('"');
 }
 

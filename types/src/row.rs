@@ -67,9 +67,15 @@ mod tag {
 /// Encodes a row. The fields must be in ascending order of column id.
 pub fn encode<'a>(
     schema_version: u32,
-    fields: impl IntoIterator<Item = (ColumnId, &'a Value)>,
+    fields: impl IntoIterator<Item = (ColumnId, &'a Value), IntoIter: Clone>,
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(64);
+    /// Room for a field's column id, its tag, and a length or a number.
+    const FIELD_BYTES: usize = 12;
+    let fields = fields.into_iter();
+    let sizes = fields
+        .clone()
+        .map(|(_, value)| FIELD_BYTES + value.text_bytes());
+    let mut out = Vec::with_capacity(size_of::<u32>() + sizes.sum::<usize>());
     out.extend_from_slice(&schema_version.to_be_bytes());
     for (column, value) in fields {
         put_varint(&mut out, u128::from(column));
@@ -98,15 +104,45 @@ pub fn written_at(row: &[u8]) -> Result<Option<WallTimeUs>, MalformedRow> {
 
 /// Decodes all fields of a row, in ascending order of column id.
 pub fn decode(row: &[u8]) -> Result<Vec<(ColumnId, Value)>, MalformedRow> {
-    let mut rest = row.get(4..).ok_or(MalformedRow)?;
     let mut fields = Vec::new();
+    visit_fields(row, |column, field| {
+        let value = match field {
+            Field::Text(text) => Value::Text(text.to_owned()),
+            Field::Other(value) => value,
+        };
+        fields.push((column, value));
+    })?;
+    Ok(fields)
+}
+
+/// The value of a field. A text stays in the row, so that it need not be copied.
+pub enum Field<'a> {
+    /// A value of the type TEXT.
+    Text(&'a str),
+    /// Any other value.
+    Other(Value),
+}
+
+/// Calls `found` with each field of a row, in ascending order of column id.
+pub fn visit_fields<'a>(
+    row: &'a [u8],
+    mut found: impl FnMut(ColumnId, Field<'a>),
+) -> Result<(), MalformedRow> {
+    let mut rest = row.get(4..).ok_or(MalformedRow)?;
     while !rest.is_empty() {
         let column = take_varint(&mut rest)?
             .try_into()
             .map_err(|_| MalformedRow)?;
-        fields.push((column, take_value(&mut rest)?));
+        let field = match rest {
+            [tag::TEXT, text @ ..] => {
+                rest = text;
+                Field::Text(str::from_utf8(take_slice(&mut rest)?).map_err(|_| MalformedRow)?)
+            }
+            _ => Field::Other(take_value(&mut rest)?),
+        };
+        found(column, field);
     }
-    Ok(fields)
+    Ok(())
 }
 
 /// Decodes only the `wanted` columns, which must be in ascending order. Calls `found` with the

@@ -459,7 +459,7 @@ impl Table {
 
     /// The name with its namespace: `namespace.name`.
     pub fn qualified_name(&self) -> String {
-        format!("{}.{}", self.namespace, self.name)
+        [&self.namespace, ".", &self.name].concat()
     }
 
     /// The name of the primary key's constraint. It stays the same when the table is renamed.
@@ -551,7 +551,7 @@ impl Topic {
 
     /// The name with its namespace, `namespace.name`. Clients use it as `topic_id`.
     pub fn qualified_name(&self) -> String {
-        format!("{}.{}", self.namespace, self.name)
+        [&self.namespace, ".", &self.name].concat()
     }
 }
 

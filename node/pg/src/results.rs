@@ -139,12 +139,7 @@ impl TryFrom<EncodedResult> for ResultRows {
     type Error = Error;
 
     fn try_from(result: EncodedResult) -> Result<ResultRows> {
-        let mut schema: Vec<_> = result
-            .schema
-            .into_iter()
-            .flatten()
-            .map(Column::from)
-            .collect();
+        let mut schema: Vec<_> = result.columns().iter().cloned().map(Column::from).collect();
         let rows = match result.rows {
             None => None,
             Some(Cells::Json(rows)) => {
@@ -179,7 +174,7 @@ impl TryFrom<EncodedResult> for ResultRows {
 impl From<Rows> for ResultRows {
     fn from(result: Rows) -> ResultRows {
         ResultRows {
-            schema: result.columns.into_iter().map(Column::from).collect(),
+            schema: result.columns.iter().cloned().map(Column::from).collect(),
             row_count: result.rows.len() as u64,
             rows: Some(result.rows.into_iter().map(Row::Values).collect()),
             tag: None,
@@ -196,7 +191,7 @@ impl ResultRows {
     /// Returns a result with one text.
     pub fn one(name: String, value: String) -> ResultRows {
         ResultRows::from(Rows {
-            columns: vec![ResultColumn::new(name, DataType::Text)],
+            columns: vec![ResultColumn::new(name, DataType::Text)].into(),
             rows: vec![vec![Value::Text(value)]],
         })
     }

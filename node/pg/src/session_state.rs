@@ -478,7 +478,7 @@ impl SessionState {
             });
         }
         let rows = ResultRows::from(Rows {
-            columns: fields,
+            columns: fields.into(),
             rows: if has_row { vec![shown] } else { Vec::new() },
         });
         Ok(Outcome::Rows(rows, "SELECT"))
@@ -637,7 +637,7 @@ impl SessionState {
             Ok(vec![shown, Value::Text(self.setting(name)?), Value::Null])
         });
         Ok(ResultRows::from(Rows {
-            columns: columns.into(),
+            columns: Vec::from(columns).into(),
             rows: rows.collect::<Result<_>>()?,
         }))
     }

@@ -498,3 +498,7 @@ pub const WAKE_BACKOFF_MAX_MS: u64 = 60_000;
 pub const WAKE_GROUP_REQUESTS_MAX: u64 = 8;
 /// Maximum number of in-flight wake-ups of a node. Beyond: the next one fails, and is repeated.
 pub const WAKE_REQUESTS_MAX: usize = 512;
+
+/// Number of accounts whose hash of the password and the role a node keeps. Beyond it, requests of
+/// rare users compute that hash again.
+pub const CREDENTIAL_HASHES_MAX: usize = 4_096;

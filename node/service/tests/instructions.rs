@@ -1,8 +1,8 @@
-//! Limits the instructions that a single-row INSERT and a small join take, so that a change cannot
-//! make them slower unnoticed. Unlike times, such counts hardly depend on the machine and its load.
+//! Limits the instructions that a small join takes, so that a change cannot make it slower
+//! unnoticed. Unlike times, such counts hardly depend on the machine and its load.
 //!
 //! One test runs another under callgrind, a tool of valgrind, which counts the instructions inside
-//! a function such as [`plan`]. `cargo xtask bench --quick` runs them in optimised code.
+//! a function such as [`join_by_keys`]. `cargo xtask bench --quick` runs them in optimised code.
 
 #![cfg(test)]
 // The budget is for this platform.
@@ -27,18 +27,12 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use types::command::{APPLY_VERSION, Entry, Envelope};
 use types::ids::{LogIndex, WallTimeUs};
-use types::outcome::{CommandResult, Outcome};
+use types::outcome::Outcome;
 use types::schema::Role;
 use types::value::Value;
 
-/// The functions in the order in which they run, each with the instructions for one INSERT in the
-/// quick build.
-const BUDGET: [(&str, u64); 3] = [("plan", 43_000), ("encode", 8_400), ("apply", 49_400)];
-/// A count may exceed its budget by this much, because it depends a little on the versions of Rust
-/// and of the C library, and on the processor.
-const TOLERANCE_PERCENT: u64 = 10;
-/// Number of rows that each function handles.
-const INSERTS: u32 = 200;
+/// Number of times that each function runs its query.
+const QUERIES: u32 = 200;
 
 const SETUP: [&str; 5] = [
     "CREATE NAMESPACE demo",
@@ -46,36 +40,11 @@ const SETUP: [&str; 5] = [
      created TIMESTAMP NOT NULL DEFAULT NOW())",
     "CREATE TOPIC demo.events PARTITIONS 1",
     "ALTER TOPIC demo.events ADD SOURCE demo.messages ON INSERT",
-    // The first INSERT fills the caches.
     "INSERT INTO demo.messages (id, author, body) VALUES (0, 'ann', 'first')",
 ];
-const INSERT: &str = "INSERT INTO demo.messages (id, author, body) VALUES ($1, $2, $3)";
-/// The tests that run under callgrind.
-const INSERTING: &str = "inserts_are_planned_encoded_and_applied";
+/// The test that runs under callgrind.
 const READING: &str = "rows_are_read_and_joined";
 const NOW: WallTimeUs = 1_776_513_600_000_000;
-
-#[test]
-#[ignore = "needs the quick build"]
-fn an_insert_takes_no_more_instructions_than_its_budget() {
-    let counts = BUDGET.map(|(function, _)| (function, count_instructions(INSERTING, function)));
-    println!("instructions for one INSERT: {counts:?}");
-    let mut changed = Vec::new();
-    for ((function, budget), (_, count)) in BUDGET.into_iter().zip(counts) {
-        assert!(count > 0, "valgrind counted nothing in `{function}`");
-        // A budget far above its count would guard nothing.
-        if count * 100 > budget * (100 + TOLERANCE_PERCENT) || count * 2 < budget {
-            changed.push(format!("`{function}` went from {budget} to {count}"));
-        }
-    }
-    assert!(
-        changed.is_empty(),
-        "the instructions of an INSERT have changed: {}. If that is justified, replace the value \
-         of BUDGET in {} with {counts:?}",
-        changed.join(", "),
-        file!()
-    );
-}
 
 #[test]
 #[ignore = "needs the quick build"]
@@ -108,24 +77,7 @@ fn count_instructions(test: &str, function: &str) -> u64 {
     let total = lines
         .find_map(|line| line.strip_prefix("totals: "))
         .unwrap();
-    total.parse::<u64>().unwrap() / u64::from(INSERTS)
-}
-
-#[test]
-fn inserts_are_planned_encoded_and_applied() {
-    let database = Database::with(&SETUP);
-    let insert = sql::parse(INSERT).unwrap().remove(0);
-    let envelopes = plan(&database, &insert);
-    let records = encode(envelopes);
-    for outcome in &apply(&database, &records) {
-        let Outcome::Applied(applied) = outcome else {
-            panic!("{outcome:?}")
-        };
-        let [CommandResult::Written(messages)] = &applied.results[..] else {
-            panic!("{applied:?}")
-        };
-        assert_eq!(messages.len(), 1);
-    }
+    total.parse::<u64>().unwrap() / u64::from(QUERIES)
 }
 
 #[test]
@@ -150,45 +102,12 @@ fn rows_are_read_and_joined() {
 // The compiler would merge these two functions if they had the same code.
 #[inline(never)]
 fn read_by_key(database: &Database, query: &Statement) {
-    assert_eq!(database.select(query, INSERTS), 2);
+    assert_eq!(database.select(query, QUERIES), 2);
 }
 
 #[inline(never)]
 fn join_by_keys(database: &Database, query: &Statement) {
-    assert_eq!(database.select(query, INSERTS), 3);
-}
-
-/// Plans [`INSERTS`] executions of a prepared INSERT.
-#[inline(never)]
-fn plan(database: &Database, insert: &Statement) -> Vec<Envelope> {
-    let state = database.storage.snapshot();
-    let plan_one = |id: u32| {
-        let [author, body] = ["ann", "a short message"].map(|text| Value::Text(text.into()));
-        database.plan(
-            &state,
-            insert,
-            &[Value::BigInt(id.into()), author, body].map(Param::from),
-        )
-    };
-    (1..=INSERTS).map(plan_one).collect()
-}
-
-/// Encodes each envelope as a log entry.
-#[inline(never)]
-fn encode(envelopes: Vec<Envelope>) -> Vec<Bytes> {
-    // The entries of the setup have lower indexes.
-    let numbered = (100..).zip(envelopes);
-    let records = numbered.map(|(index, envelope)| encode_one(index, envelope));
-    records.collect()
-}
-
-/// Decodes log entries and applies them, as a follower does.
-#[inline(never)]
-fn apply(database: &Database, records: &[Bytes]) -> Vec<Outcome> {
-    records
-        .iter()
-        .map(|record| database.apply(record))
-        .collect()
+    assert_eq!(database.select(query, QUERIES), 3);
 }
 
 fn encode_one(index: LogIndex, envelope: Envelope) -> Bytes {

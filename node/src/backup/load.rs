@@ -179,7 +179,7 @@ pub async fn load_tables(
     }
     let tables = recreation.tables.iter();
     let prefixes = tables.map(|table| rows::table_prefix(table.original.storage_id()));
-    let prefixes: Vec<Vec<u8>> = prefixes.collect();
+    let prefixes: Vec<storage::Key> = prefixes.collect();
     while let Some(bytes) = rows_of.filter(|bytes| kind_of(bytes) == Some(Kind::Row)) {
         let is_wanted = |key: &[u8]| prefixes.iter().any(|prefix| key.starts_with(prefix));
         write(restore, &only(&bytes, is_wanted)?)?;

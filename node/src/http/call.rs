@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::headers;
 use axum::body::{Body, Bytes};
+use axum::http::HeaderName;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -15,6 +16,7 @@ use service::requests::handler::{Handler, OpensStream};
 use service::requests::operation::{ErrorShape, Operation};
 use service::requests::session::ClientSession;
 use service::sql::{Commits, Sql, new_request_with_pid};
+use smallvec::SmallVec;
 use types::limits::{
     AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, BODY_SMALL_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
     IDEMPOTENCY_KEY_MAX_BYTES, SQL_BODY_MAX_BYTES,
@@ -24,6 +26,9 @@ use types::{Error, ErrorCode, Result};
 
 use super::delivery::watch;
 use crate::limits;
+
+/// Number of headers that few requests exceed.
+const USUAL_HEADERS: usize = 12;
 
 /// The parts of an HTTP request that are needed to create a [`Call`].
 pub struct Incoming {
@@ -135,7 +140,7 @@ impl Incoming {
             client: Some(self.peer.ip()),
             forwarded: false,
             deadline,
-            timeout_given: self.headers.contains_key(headers::TIMEOUT_MS),
+            timeout_given: self.header(headers::TIMEOUT_MS).is_some(),
             wait_until: None,
             consistency,
             min_index: self.number(headers::MIN_INDEX)?.unwrap_or(0),
@@ -167,7 +172,7 @@ impl Incoming {
     /// tracing must not fail a write.
     fn traceparent(&self) -> Option<TraceParent> {
         // An instrumented HTTP client adds its own value to that of an SDK.
-        let values = self.headers.get(headers::TRACEPARENT)?.to_str().ok()?;
+        let values = self.header(headers::TRACEPARENT)?.to_str().ok()?;
         TraceParent::parse(values.split(',').next()?)
     }
 
@@ -187,9 +192,15 @@ impl Incoming {
         }
     }
 
+    /// Returns the first value of a header with this name in lower case. To compare the few names
+    /// of a request is faster than to parse and hash this one.
+    fn header(&self, name: &'static str) -> Option<&HeaderValue> {
+        let name = self.headers.keys().find(|given| given.as_str() == name)?;
+        self.headers.get(name)
+    }
+
     fn text(&self, name: &'static str) -> Result<Option<&str>> {
-        self.headers
-            .get(name)
+        self.header(name)
             .map(|value| value.to_str().map_err(|_| input(name, "not ASCII text")))
             .transpose()
     }
@@ -275,7 +286,7 @@ pub async fn read_body(
     let until = deadline.min(Instant::now() + Duration::from_millis(read_max_ms));
     let read = async {
         let mut body = Limited::new(body, most);
-        let (mut parts, mut bytes) = (Vec::new(), 0);
+        let (mut parts, mut bytes) = (SmallVec::<[Bytes; 1]>::new(), 0);
         let pace = slot.pace(Duration::from_millis(read_max_ms));
         // A small body takes no memory from others.
         while let Some(frame) = match bytes > BODY_SMALL_BYTES {
@@ -366,15 +377,23 @@ pub fn response_with(reply: Reply, body: Body, node_id: u64) -> Response {
     *response.status_mut() =
         StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let map = response.headers_mut();
+    // hyper keeps this map for the headers of the next request.
+    map.reserve(USUAL_HEADERS);
     map.insert(
         header::CONTENT_TYPE,
         HeaderValue::from_static("application/json"),
     );
     if node_id > 0 {
-        map.insert(headers::NODE, HeaderValue::from(node_id));
+        map.insert(
+            const { HeaderName::from_static(headers::NODE) },
+            HeaderValue::from(node_id),
+        );
     }
     if reply.index > 0 {
-        map.insert(headers::INDEX, HeaderValue::from(reply.index));
+        map.insert(
+            const { HeaderName::from_static(headers::INDEX) },
+            HeaderValue::from(reply.index),
+        );
     }
     if let Some(seconds) = reply.retry_after_seconds {
         map.insert(headers::RETRY_AFTER, HeaderValue::from(seconds));

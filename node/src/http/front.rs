@@ -131,8 +131,7 @@ impl Front {
                 files,
                 slot,
             }) => {
-                let files = files.map(|files| *files);
-                let reply = edge.dispatcher.serve_with_files(*call, files).await;
+                let reply = edge.dispatcher.serve_with_files(call, files).await;
                 counted(reply, incoming, &edge, slot.user())
             }
             Ok(Admitted::Answered(reply)) => response(reply, self.node_id()),

@@ -23,5 +23,5 @@ mod unsent;
 pub use self::cors::Origins;
 pub use self::front::{Edge, Front};
 pub use self::proxies::TrustedProxies;
-pub use self::routes::router;
+pub use self::routes::routes;
 pub use self::server::{HttpListener, Serving, bind};

@@ -1,7 +1,9 @@
 //! The HTTP routes. Most are derived from the operations in [`service::requests::operations`]; the
 //! others are about the node itself.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use api::paths;
 use axum::Router;
@@ -11,6 +13,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, get, on, post};
+use foldhash::fast::RandomState;
+use futures::FutureExt;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
 use service::requests::operation::{
     BodyFrom, ErrorShape, Method, Operation, QueryBody, ReadQuery, Route,
 };
@@ -20,6 +26,7 @@ use types::{Error, ErrorCode};
 use super::call::{Incoming, bearer};
 use super::cors::Origins;
 use super::front::{Content, Front};
+use super::server::Routes;
 use crate::metrics;
 
 /// Another spelling of the prefix `/v1/api`, which some clients of KalamDB use.
@@ -28,8 +35,32 @@ const OTHER_PREFIX: &str = "/api/v1";
 /// The same as [`paths::HEALTH`], for clients of KalamDB.
 const HEALTHCHECK: &str = "/v1/api/healthcheck";
 
-/// Returns the router with all routes. Pages of the given origins can call it from a browser.
-pub fn router(front: Front, origins: Origins) -> Router {
+/// Returns all routes. Pages of the given origins can call them from a browser.
+///
+/// A POST of a body needs the router only for CORS, so other clients skip its layers.
+pub fn routes(front: Front, origins: Origins) -> Routes {
+    let mut posted = HashMap::<_, _, RandomState>::default();
+    for operation in operations::ALL.iter().map(|entry| entry.operation) {
+        let takes_body =
+            |route: &&Route| matches!((route.method, route.body), (Method::Post, BodyFrom::Body));
+        for route in operation.routes.iter().filter(takes_body) {
+            posted.extend(spellings(route.path).map(|path| (path, operation)));
+        }
+    }
+    let router = TowerToHyperService::new(router(front.clone(), origins));
+    Arc::new(move |mut request, peer| {
+        if request.method() == axum::http::Method::POST
+            && !request.headers().contains_key(header::ORIGIN)
+            && let Some(operation) = posted.get(request.uri().path())
+        {
+            return with_body(operation)(State(front.clone()), ConnectInfo(peer), request);
+        }
+        request.extensions_mut().insert(ConnectInfo(peer));
+        Box::pin(router.call(request).map(|Ok(response)| response))
+    })
+}
+
+fn router(front: Front, origins: Origins) -> Router {
     let mut routes = Router::new()
         .route(paths::HEALTH, get(health))
         .route(paths::READY, get(ready))
@@ -72,13 +103,15 @@ pub fn router(front: Front, origins: Origins) -> Router {
 
 /// Adds a route, also with the other spelling of its prefix.
 fn route(routes: Router<Front>, path: &str, methods: MethodRouter<Front>) -> Router<Front> {
-    match path.strip_prefix(paths::PREFIX) {
-        Some(rest) => {
-            let other = format!("{OTHER_PREFIX}{rest}");
-            routes.route(path, methods.clone()).route(&other, methods)
-        }
-        None => routes.route(path, methods),
-    }
+    spellings(path).fold(routes, |routes, path| routes.route(&path, methods.clone()))
+}
+
+/// Returns a path, and the same one with the other spelling of its prefix.
+fn spellings(path: &str) -> impl Iterator<Item = String> {
+    let other = path
+        .strip_prefix(paths::PREFIX)
+        .map(|rest| format!("{OTHER_PREFIX}{rest}"));
+    [path.to_owned()].into_iter().chain(other)
 }
 
 fn add(
@@ -104,7 +137,7 @@ fn add(
 /// The client's address.
 type Peer = ConnectInfo<SocketAddr>;
 
-type Handled = std::pin::Pin<Box<dyn Future<Output = Response> + Send>>;
+pub(super) type Handled = std::pin::Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// Returns a handler that takes the call's body from the request's body. The handler takes the
 /// whole request, because axum would copy the headers for an argument of type `HeaderMap`.
@@ -112,21 +145,18 @@ fn with_body(
     operation: &'static Operation,
 ) -> impl Fn(State<Front>, Peer, Request) -> Handled + Clone {
     move |State(front), ConnectInfo(peer), request: Request| {
-        Box::pin(async move {
-            let (Parts { headers, .. }, body) = request.into_parts();
-            let incoming = Incoming {
-                operation,
-                headers,
-                peer,
-            };
-            match super::rows::format(&incoming) {
-                Some(format) => {
-                    // Box this future, because most clients want a response as JSON.
-                    Box::pin(super::rows::answer(&front, &incoming, body, format)).await
-                }
-                None => front.answer(&incoming, Content::Stream(body)).await,
+        let (Parts { headers, .. }, body) = request.into_parts();
+        let incoming = Incoming {
+            operation,
+            headers,
+            peer,
+        };
+        match super::rows::format(&incoming) {
+            Some(format) => {
+                Box::pin(async move { super::rows::answer(&front, &incoming, body, format).await })
             }
-        })
+            None => Box::pin(async move { front.answer(&incoming, Content::Stream(body)).await }),
+        }
     }
 }
 

@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Request};
+use axum::extract::Request;
 use axum::http::{Version, header};
+use axum::response::Response;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::service::TowerToHyperService;
 use service::capacity::reserve::{self, ReservedConnection};
 use service::capacity::share::{self, Share, Shares, Turns};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -37,6 +37,9 @@ use super::proxies::TrustedProxies;
 use crate::accept;
 use crate::limits;
 use crate::tls::{Acceptor, TlsStream};
+
+/// Serves a request of the client at an address.
+pub type Routes = Arc<dyn Fn(Request, SocketAddr) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// A bound listener.
 pub struct HttpListener {
@@ -142,11 +145,11 @@ pub struct Serving {
 
 impl Serving {
     /// Starts a server.
-    pub fn start(listener: HttpListener, router: Router) -> Serving {
-        Serving::start_with_limits(listener, router, ClientLimits::default())
+    pub fn start(listener: HttpListener, routes: Routes) -> Serving {
+        Serving::start_with_limits(listener, routes, ClientLimits::default())
     }
 
-    fn start_with_limits(listener: HttpListener, router: Router, limits: ClientLimits) -> Serving {
+    fn start_with_limits(listener: HttpListener, routes: Routes, limits: ClientLimits) -> Serving {
         let HttpListener {
             listener,
             tls,
@@ -162,7 +165,7 @@ impl Serving {
             by_address: Shares::new(usize::MAX),
             proxies,
             builder: builder(limits),
-            router,
+            routes,
             first_request: limits.first_request,
             phase: phase.subscribe(),
             open,
@@ -270,7 +273,7 @@ struct Connections {
     /// `None` without TLS.
     tls: Option<Tls>,
     builder: auto::Builder<TokioExecutor>,
-    router: Router,
+    routes: Routes,
     first_request: Duration,
     /// Limits the connections of an address to the number of file descriptors that are still free.
     by_address: Shares<IpAddr>,
@@ -347,7 +350,7 @@ impl Connections {
         let reserved = open.reserved.clone();
         let service = {
             let (has_request, multiplexed) = (Arc::clone(&has_request), Arc::clone(&multiplexed));
-            let (router, proxies) = (TowerToHyperService::new(self.router), self.proxies);
+            let (routes, proxies) = (self.routes, self.proxies);
             let phase = self.phase.clone();
             service_fn(move |request: hyper::Request<Incoming>| {
                 let is_multiplexed = request.version() == Version::HTTP_2;
@@ -356,17 +359,17 @@ impl Connections {
                 let mut request: Request = request.map(Body::new);
                 // Handlers get only this address, so all limits and records use the same one.
                 let client = SocketAddr::new(proxies.client(peer.ip(), request.headers()), 0);
-                request.extensions_mut().insert(ConnectInfo(client));
                 if request.headers().contains_key(header::UPGRADE) {
                     request.extensions_mut().insert(open.clone());
                 }
-                let responded = reserve::on_connection(open.reserved.clone(), router.call(request));
+                let responded =
+                    reserve::on_connection(open.reserved.clone(), routes(request, client));
                 let phase = phase.clone();
                 async move {
                     let response = responded.await;
                     match is_multiplexed || *phase.borrow() == Phase::Open {
-                        true => response,
-                        false => response.map(closing),
+                        true => Ok::<_, Infallible>(response),
+                        false => Ok(closing(response)),
                     }
                 }
             })
@@ -410,7 +413,12 @@ fn log_idle_connection(peer: SocketAddr) {
 
 #[cfg(test)]
 mod tests {
+    use axum::Router;
+    use axum::extract::ConnectInfo;
     use axum::routing::get;
+    use futures::FutureExt;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -434,8 +442,16 @@ mod tests {
         let address = listener.address().expect("has an address");
         (
             address,
-            Serving::start_with_limits(listener, router, limits),
+            Serving::start_with_limits(listener, routes(router), limits),
         )
+    }
+
+    fn routes(router: Router) -> Routes {
+        let router = TowerToHyperService::new(router);
+        Arc::new(move |mut request, peer| {
+            request.extensions_mut().insert(ConnectInfo(peer));
+            Box::pin(router.call(request).map(|Ok(response)| response))
+        })
     }
 
     fn hello() -> Router {
@@ -703,7 +719,8 @@ mod tests {
         let address = listener.address().expect("has an address");
         // This connection waits in the queue of the system before the server accepts any.
         let mut waits = TcpStream::connect(address).await.expect("it listens");
-        let serving = Serving::start_with_limits(listener, hello(), ClientLimits::default());
+        let serving =
+            Serving::start_with_limits(listener, routes(hello()), ClientLimits::default());
         let ending = tokio::spawn(serving.end(Duration::from_secs(2), LONG));
         ask(&mut waits).await;
         drop(waits);

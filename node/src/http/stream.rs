@@ -82,23 +82,13 @@ fn unfolded(
             () = readiness.stopping() => return None,
             next = messages.next() => next,
         };
-        let event = next.and_then(|message| message_event(messages.event_id(&message), &message));
+        let event = next.map(|(id, json)| Event::default().id(id).data(json));
         let (event, state) = match event {
             Ok(event) => (event, Some((messages, readiness))),
             Err(error) => (error_event(&error), None),
         };
         Some((Ok(event), state))
     })
-}
-
-fn message_event(id: String, message: &api::topics::Message) -> Result<Event, Error> {
-    let data = serde_json::to_string(message).map_err(|e| {
-        Error::new(
-            ErrorCode::InternalError,
-            format!("cannot serialize a message: {e}"),
-        )
-    })?;
-    Ok(Event::default().id(id).data(data))
 }
 
 fn error_event(error: &Error) -> Event {

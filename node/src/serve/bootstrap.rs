@@ -118,9 +118,9 @@ async fn propose(
     };
     let cluster_key = keys::meta::cluster();
     let changes = vec![
-        change(cluster_key.clone(), &record)?,
-        change(keys::catalog::user(ROOT), &root)?,
-        change(keys::catalog::namespace(PUBLIC_NAMESPACE), &public)?,
+        change(cluster_key.to_vec(), &record)?,
+        change(keys::catalog::user(ROOT).into(), &root)?,
+        change(keys::catalog::namespace(PUBLIC_NAMESPACE).into(), &public)?,
         Change {
             key: keys::catalog::counter(keys::catalog::COUNTER_NAMESPACE).into(),
             after: Some(u64::from(public.id).to_be_bytes().to_vec().into()),

@@ -104,8 +104,8 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     // A monitoring system may read the metrics before the node can serve requests.
     let metrics = Arc::new(Metrics::default());
     let front = Front::new(metrics.clone());
-    let router = http::router(front.clone(), config.cors_origins.clone());
-    let http = http::Serving::start(http, router);
+    let routes = http::routes(front.clone(), config.cors_origins.clone());
+    let http = http::Serving::start(http, routes);
     let stopping = watch::Sender::new(false);
     if let Some(pg) = pg {
         let admission = Arc::clone(front.admission());

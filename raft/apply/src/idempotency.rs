@@ -142,12 +142,12 @@ pub(super) fn store(
     batch.put(record_key, record.encode_to_vec());
     let age_key = keys::idempotency_age(context.wall_time, actor, key, *ordinal);
     let swept = batch.get(&meta::idempotency_swept())?;
-    if swept.is_some_and(|swept| age_key < swept) {
+    if swept.is_some_and(|swept| *age_key < *swept) {
         // The wall time went back, which happens after a wrong clock was corrected. The next sweep
         // has to begin here, or it would skip this record.
         batch.put(meta::idempotency_swept(), age_key.clone());
     }
-    batch.put(age_key, Vec::new());
+    batch.put(age_key, []);
     if !context.has_swept {
         context.has_swept = sweep(batch, context.stamps())?;
     }
@@ -195,7 +195,7 @@ fn written(result: &CommandResult) -> &[AppendedRange] {
 fn sweep(batch: &mut Batch, now: Stamps) -> storage::Result<bool> {
     let mut ages = KeyRange::prefix(&Kind::IdempotencyAge.prefix());
     if let Some(swept) = batch.get(&meta::idempotency_swept())? {
-        ages.start = swept;
+        ages.start = swept.into();
     }
     let oldest: Vec<_> = batch
         .scan(&ages, Direction::Forward)
@@ -260,7 +260,7 @@ mod tests {
     struct Scans(AtomicUsize);
 
     impl Read for Scans {
-        fn get(&self, _key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+        fn lookup(&self, _key: &[u8]) -> storage::Result<Option<std::borrow::Cow<'_, [u8]>>> {
             Ok(None)
         }
 

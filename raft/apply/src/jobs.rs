@@ -58,7 +58,7 @@ pub(super) fn step(
         counter.finish(batch)?;
     }
     let at = context.next();
-    put(batch, at, catalog::job(step.job_id), &step.record);
+    put(batch, at, catalog::job(step.job_id).into(), &step.record);
     Ok(Ok(CommandResult::Done))
 }
 
@@ -72,7 +72,7 @@ fn unchanged_rows(batch: &Batch, entries: &[BuiltEntry]) -> storage::Result<Vec<
         return Ok(is_unchanged);
     };
     let range = KeyRange {
-        start: first.row_key.to_vec(),
+        start: first.row_key.to_vec().into(),
         ..KeyRange::only(last.row_key.to_vec())
     };
     let mut sorted = sorted.into_iter().peekable();

@@ -346,16 +346,16 @@ fn holds(
                 index: expectation.version_index,
                 ordinal: expectation.version_ordinal,
             };
-            let stored = read.get(key)?;
+            let stored = read.lookup(key)?;
             stored.is_some_and(|value| starts_with_version(&value, expected))
         }
         ExpectationKind::Value => {
-            let stored = read.get(key)?;
+            let stored = read.lookup(key)?;
             let stored = stored.as_deref().and_then(Version::split);
             stored.is_some_and(|(_, value)| value == expectation.value)
         }
-        ExpectationKind::Absent => read.get(key)?.is_none(),
-        ExpectationKind::Exists => read.get(key)?.is_some(),
+        ExpectationKind::Absent => read.lookup(key)?.is_none(),
+        ExpectationKind::Exists => read.lookup(key)?.is_some(),
         ExpectationKind::PrefixEmpty => read
             .scan(&KeyRange::prefix(key), Direction::Forward)
             .next()
@@ -367,7 +367,14 @@ fn holds(
         ExpectationKind::RangeUnchanged => {
             let end = (!expectation.end.is_empty()).then(|| expectation.end.to_vec());
             let start = key.to_vec();
-            is_unchanged(read, &KeyRange { start, end }, expectation)?
+            is_unchanged(
+                read,
+                &KeyRange {
+                    start: start.into(),
+                    end: end.map(Into::into),
+                },
+                expectation,
+            )?
         }
     })
 }

@@ -57,7 +57,7 @@ pub(super) fn register(
 /// Assigns an unused id to the node with this nonce.
 pub fn assign(batch: &mut Batch, id: NodeId, nonce: &[u8]) {
     batch.put(catalog::node(id), nonce.to_vec());
-    batch.put(catalog::node_nonce(nonce), id.to_be_bytes().to_vec());
+    batch.put(catalog::node_nonce(nonce), id.to_be_bytes());
 }
 
 fn number_of(read: &dyn Read, nonce: &[u8]) -> storage::Result<Option<NodeId>> {

@@ -23,7 +23,7 @@ struct Deltas(BTreeMap<Vec<u8>, i128>);
 impl Deltas {
     fn add_rows(&mut self, count: Vec<u8>, user: &str, bytes: i128) {
         *self.0.entry(count).or_default() += bytes;
-        *self.0.entry(keys::total(user)).or_default() += bytes;
+        *self.0.entry(keys::total(user).into()).or_default() += bytes;
     }
 
     /// Adds a stored row or file if `sign` is 1, or subtracts it if `sign` is -1.
@@ -42,7 +42,7 @@ impl Deltas {
         } else if Kind::of(key) == Some(Kind::File)
             && let Some((owner, size)) = owned_file(value)
         {
-            *self.0.entry(keys::files(&owner)).or_default() += sign * i128::from(size);
+            *self.0.entry(keys::files(&owner).into()).or_default() += sign * i128::from(size);
         }
     }
 
@@ -51,7 +51,7 @@ impl Deltas {
             let bytes = (i128::from(count(batch, &key)?) + delta).max(0);
             match u64::try_from(bytes).unwrap_or(u64::MAX) {
                 0 => batch.delete(key),
-                bytes => batch.put(key, bytes.to_be_bytes().to_vec()),
+                bytes => batch.put(key, bytes.to_be_bytes()),
             }
         }
         Ok(())
@@ -140,7 +140,7 @@ pub(super) fn count_next(batch: &mut Batch, step: CountBytes) -> Result<CommandR
     let (mut deltas, mut records, mut bytes) = (Deltas::default(), 0, 0);
     'step: for kind in [Kind::File, Kind::Row, Kind::Search] {
         let mut range = KeyRange::prefix(&kind.prefix());
-        range.start = range.start.max(next.clone());
+        range.start = range.start.max(next.clone().into());
         'table: while !range.is_empty() {
             for pair in batch.scan(&range, Direction::Forward) {
                 let (key, stored) = pair?;
@@ -151,7 +151,7 @@ pub(super) fn count_next(batch: &mut Batch, step: CountBytes) -> Result<CommandR
                 (records, bytes) = (records + 1, bytes + key.len() + stored.len());
                 if let Some((prefix, None)) = split_owner(&key) {
                     let shared = KeyRange::prefix(prefix);
-                    range.start = shared.end.unwrap_or_else(|| ALL_COUNTED.to_vec());
+                    range.start = shared.end.unwrap_or_else(|| ALL_COUNTED.to_vec().into());
                     continue 'table;
                 }
                 deltas.add(&key, &stored, 1);
@@ -176,7 +176,11 @@ pub(super) fn use_bytes(batch: &mut Batch, used: &UseBytes) -> Result<CommandRes
         let key = keys::of_table(table, &used.user);
         let counted = i128::from(count(batch, &key)?);
         let mut deltas = Deltas::default();
-        deltas.add_rows(key, &used.user, i128::from(used.growth).max(-counted));
+        deltas.add_rows(
+            key.into(),
+            &used.user,
+            i128::from(used.growth).max(-counted),
+        );
         deltas.store(batch)?;
     }
     Ok(CommandResult::Done)

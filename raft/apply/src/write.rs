@@ -119,7 +119,7 @@ fn record_last_writes(batch: &mut Batch, index: LogIndex, write: &Write) {
             .strip_prefix(rows::table_prefix(table).as_slice())
         {
             Some([]) => batch.delete(meta::last_write(table)),
-            Some(_) => batch.put(meta::last_write(table), value.to_vec()),
+            Some(_) => batch.put(meta::last_write(table), value),
             // The range has index entries.
             None => {}
         }
@@ -129,7 +129,7 @@ fn record_last_writes(batch: &mut Batch, index: LogIndex, write: &Write) {
         if let Some(table) = rows::storage_id(&change.key)
             && previous.replace(table) != Some(table)
         {
-            batch.put(meta::last_write(table), value.to_vec());
+            batch.put(meta::last_write(table), value);
         }
     }
 }
@@ -155,8 +155,8 @@ fn apply_change(
         recorder.change(batch, at.version, &change.key, after.as_deref())?;
     }
     match after {
-        Some(value) => batch.put(change.key.to_vec(), value),
-        None => batch.delete(change.key.to_vec()),
+        Some(value) => batch.put(&change.key[..], value),
+        None => batch.delete(&change.key[..]),
     }
     if let (Some(Kind::Row), Some(row)) = (Kind::of(&change.key), &change.after) {
         file_uses::add(batch, at.version, &change.key, row)?;

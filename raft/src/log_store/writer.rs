@@ -158,7 +158,7 @@ impl Writer {
             {
                 group
                     .ops
-                    .push(put(keys::committed(), records::encode_position(&id)));
+                    .push(Op::put(keys::committed(), records::encode_position(&id)));
                 self.committed = Some(id);
                 planted::crash_at(CrashPoint::BeforeCommitted);
             }
@@ -173,7 +173,9 @@ impl Writer {
                     let record = codec::encode(entry);
                     group.bytes += record.len();
                     group.entries += 1;
-                    group.ops.push(put(keys::entry(entry.log_id.index), record));
+                    group
+                        .ops
+                        .push(Op::put(keys::entry(entry.log_id.index), record));
                 }
                 if let Some(last) = entries.last() {
                     group.durable_end = last.log_id.index + 1;
@@ -184,7 +186,7 @@ impl Writer {
             LogChange::Vote { vote, done } => {
                 group
                     .ops
-                    .push(put(keys::vote(), records::encode_vote(&vote)));
+                    .push(Op::put(keys::vote(), records::encode_vote(&vote)));
                 group.vote_term = group.vote_term.max(vote.leader_id.term);
                 group.waiters.push(Waiter::Done(done));
             }
@@ -207,7 +209,7 @@ impl Writer {
                 group.waiters.push(Waiter::Done(done));
                 group
                     .ops
-                    .push(put(keys::purged(), records::encode_position(&upto)));
+                    .push(Op::put(keys::purged(), records::encode_position(&upto)));
                 group.ops.push(Op::DeleteRange {
                     range: keys::entries(first, upto.index + 1),
                 });
@@ -288,8 +290,4 @@ fn durability(group: &WriteGroup) -> Durability {
         return Durability::Flushed;
     }
     Durability::Synced
-}
-
-fn put(key: Vec<u8>, value: Vec<u8>) -> Op {
-    Op::Put { key, value }
 }

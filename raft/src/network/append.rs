@@ -5,6 +5,10 @@
 //! for the next entry, which reports the commit too. A single client would otherwise cause two
 //! requests for each of its writes, with two responses. Such a follower also learns of commits only
 //! every few milliseconds, so that it applies several entries in one run.
+//!
+//! If the quorum does not need such a follower either, its stream pauses after each request. The
+//! next request then has several entries, which share one fsync. Only one stream pauses at a time,
+//! so the others still form a quorum. If one of them fails, a commit waits until the pause ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +16,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,7 +34,8 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum timeout for opening a stream. The core's own timeout fits a heartbeat and is too short.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Longest time for which the report of a commit waits for the next entry. Also the time for which
-/// requests with entries repeat the last report, instead of reporting later commits.
+/// requests with entries repeat the last report, instead of reporting later commits, and the length
+/// of a pause.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Maximum number of encoded requests that wait for the connection.
 const ENCODED_MAX: usize = 4;
@@ -56,6 +61,8 @@ struct Shared {
     sent: AtomicU64,
     /// See [`AppendResponse::commits_can_wait`].
     commits_can_wait: AtomicBool,
+    /// Index of the last entry that the follower has acknowledged.
+    acknowledged: AtomicU64,
 }
 
 struct AbortOnDrop(JoinHandle<()>);
@@ -77,7 +84,13 @@ where
 {
     let (encoded, queue) = mpsc::channel::<AppendRequest>(ENCODED_MAX);
     let shared = Arc::<Shared>::default();
-    let sending = send(requests, encoded, Arc::clone(&shared), COMMIT_DELAY);
+    let sending = send(
+        requests,
+        encoded,
+        Arc::clone(&shared),
+        peer.pauses(),
+        COMMIT_DELAY,
+    );
     let sending = AbortOnDrop(tokio::spawn(sending));
     let timeout = timeout.max(OPEN_TIMEOUT_MIN);
     let answers = peer
@@ -108,6 +121,7 @@ async fn send<S>(
     requests: S,
     encoded: mpsc::Sender<AppendRequest>,
     shared: Arc<Shared>,
+    pauses: Arc<Semaphore>,
     delay: Duration,
 ) where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
@@ -123,6 +137,7 @@ async fn send<S>(
         {
             request = later;
         }
+        let may_pause = commits_can_wait && is_spare(&request, &shared);
         // A commit that is left out here is not lost, because the commit of these entries will be
         // reported too.
         let now = Instant::now();
@@ -135,8 +150,25 @@ async fn send<S>(
         if encoded.send(request.into()).await.is_err() {
             return;
         }
+        if may_pause && let Ok(_only_pause) = pauses.try_acquire() {
+            tokio::time::sleep(delay).await;
+        }
         next = requests.next().await;
     }
+}
+
+/// Returns true if an entry was committed without the follower, although the follower is not
+/// catching up: with this request, it has been sent all committed entries.
+fn is_spare(request: &AppendEntriesRequest<TypeConfig>, shared: &Shared) -> bool {
+    let last = request
+        .entries
+        .last()
+        .map(|entry| entry.log_id)
+        .or(request.prev_log_id);
+    let acknowledged = shared.acknowledged.load(Ordering::Relaxed);
+    request
+        .leader_commit
+        .is_some_and(|committed| acknowledged < committed.index && Some(committed) <= last)
 }
 
 impl AppendStream {
@@ -150,7 +182,13 @@ impl AppendStream {
                     self.answered += 1;
                     let commits_can_wait = &self.shared.commits_can_wait;
                     commits_can_wait.store(answer.commits_can_wait, Ordering::Relaxed);
-                    return Some(append_result(answer));
+                    let result = append_result(answer);
+                    if let Ok(Ok(Some(matching))) = &result {
+                        self.shared
+                            .acknowledged
+                            .fetch_max(matching.index, Ordering::Relaxed);
+                    }
+                    return Some(result);
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => {
@@ -211,7 +249,15 @@ mod tests {
         });
         let (encoded, mut queue) = mpsc::channel(requests.len());
         let delay = Duration::from_secs(3_600);
-        send(stream::iter(requests), encoded, Arc::clone(&shared), delay).await;
+        let no_pauses = Arc::new(Semaphore::new(0));
+        send(
+            stream::iter(requests),
+            encoded,
+            Arc::clone(&shared),
+            no_pauses,
+            delay,
+        )
+        .await;
         let mut commits = Vec::new();
         while let Some(request) = queue.recv().await {
             commits.extend(request.committed.map(|committed| committed.index));
@@ -226,5 +272,37 @@ mod tests {
         // The second entry follows at once, so it repeats the first report. The last commits have
         // no next entry. The report of 4 has replaced that of 3, so it does not wait too.
         assert_eq!(sent(true).await, [1, 1, 4, 5]);
+    }
+
+    #[tokio::test]
+    async fn only_a_follower_that_the_quorum_does_not_need_pauses() {
+        // The acknowledged entry, the committed one, the one in the request, and the free permits.
+        for (acknowledged, committed, entry, permits, pauses) in [
+            (5, 7, 8, 1, true),
+            (7, 7, 8, 1, false),
+            (5, 99, 8, 1, false),
+            (5, 7, 8, 0, false),
+        ] {
+            let shared = Arc::new(Shared {
+                commits_can_wait: AtomicBool::new(true),
+                acknowledged: AtomicU64::new(acknowledged),
+                ..Shared::default()
+            });
+            let (encoded, mut queue) = mpsc::channel(1);
+            let requests = stream::iter([request(committed, Some(entry))]);
+            let sending = send(
+                requests,
+                encoded,
+                shared,
+                Arc::new(Semaphore::new(permits)),
+                Duration::from_secs(3_600),
+            );
+            assert_eq!(
+                futures::FutureExt::now_or_never(sending).is_none(),
+                pauses,
+                "{acknowledged}, {committed}, {permits}"
+            );
+            assert!(queue.try_recv().is_ok());
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::Stream;
 use prost::Message;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::BinaryMetadataValue;
@@ -77,6 +78,8 @@ struct PeersShared {
     reported_committed: AtomicU64,
     /// See [`Peers::set_purge_target`].
     purge_target: AtomicU64,
+    /// See [`Peer::pauses`].
+    pauses: Arc<Semaphore>,
     channels: Mutex<BTreeMap<(NodeId, Lane), Link>>,
     sessions: Mutex<BTreeMap<NodeId, (String, Arc<SessionSlot>)>>,
 }
@@ -125,6 +128,7 @@ impl Peers {
                 failures: Failures::default(),
                 reported_committed: AtomicU64::new(0),
                 purge_target: AtomicU64::new(0),
+                pauses: Arc::new(Semaphore::new(1)),
                 channels,
                 sessions,
             }),
@@ -250,6 +254,10 @@ impl Peers {
 }
 
 impl Peer {
+    /// Returns the one permit with which an append stream of this node can pause.
+    pub(super) fn pauses(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.peers.pauses)
+    }
     /// The node's id.
     pub fn node_id(&self) -> NodeId {
         self.target

@@ -254,7 +254,7 @@ impl Run {
 }
 
 fn key(number: u64) -> Vec<u8> {
-    catalog::counter(&number.to_string())
+    catalog::counter(&number.to_string()).into()
 }
 
 /// Registers node id 1, which the first node already uses. Other nodes can join only after that.

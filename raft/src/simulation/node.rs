@@ -95,14 +95,14 @@ impl Disk {
 
 fn copy(engine: &MemoryEngine) -> Arc<MemoryEngine> {
     let all = KeyRange {
-        start: Vec::new(),
+        start: Vec::new().into(),
         end: None,
     };
     let state = engine.snapshot();
     let pairs = state
         .scan(&all, Direction::Forward)
         .map(|pair| pair.unwrap());
-    let puts: Vec<Op> = pairs.map(|(key, value)| Op::Put { key, value }).collect();
+    let puts: Vec<Op> = pairs.map(|(key, value)| Op::put(key, value)).collect();
     let copy = MemoryEngine::new();
     copy.write(&puts, Durability::Synced).unwrap();
     Arc::new(copy)

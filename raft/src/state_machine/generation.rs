@@ -10,6 +10,7 @@
 //! are removed when the node starts. While a large transaction is half applied, the pointer names a
 //! copy of the state before it.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -200,8 +201,8 @@ pub(super) struct PinnedSnapshot {
 }
 
 impl Read for PinnedSnapshot {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        self.snapshot.get(key)
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        self.snapshot.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: storage::Direction) -> Scan<'a> {

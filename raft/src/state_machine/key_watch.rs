@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use storage::Op;
 use storage::keys::{Kind, steps};
+use storage::{Key, Op};
 use tokio::sync::Notify;
 
 /// The watched keys. Clones are cheap and share them.
@@ -13,7 +13,7 @@ pub struct KeyWatches(Arc<Mutex<Watches>>);
 
 #[derive(Default)]
 struct Watches {
-    by_key: HashMap<Vec<u8>, BTreeMap<u64, Arc<Notify>>>,
+    by_key: HashMap<Key, BTreeMap<u64, Arc<Notify>>>,
     last_id: u64,
 }
 
@@ -21,7 +21,7 @@ struct Watches {
 pub struct KeyWatch {
     watches: KeyWatches,
     id: u64,
-    keys: Vec<Vec<u8>>,
+    keys: Vec<Key>,
     changed: Arc<Notify>,
 }
 
@@ -30,7 +30,7 @@ impl KeyWatches {
     /// prefix of the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind,
     /// and [`steps::last_cancel`] for the cancelled messages of a group. The prefix of `File`
     /// stands for the removal of any file.
-    pub fn watch(&self, keys: Vec<Vec<u8>>) -> KeyWatch {
+    pub fn watch(&self, keys: Vec<Key>) -> KeyWatch {
         let changed = Arc::new(Notify::new());
         let mut watches = self.lock();
         watches.last_id += 1;
@@ -133,7 +133,7 @@ mod tests {
         let watches = KeyWatches::default();
         let both = ["g", "h"].map(|group| watches.watch(vec![steps::last_cancel(1, group)]));
         let (key, value) = (steps::cancel(1, "g", 2, 3), Vec::new());
-        watches.notify(&[Op::Put { key, value }]);
+        watches.notify(&[Op::put(key, value)]);
         let woken = both.map(|watch| watch.changed().now_or_never().is_some());
         assert_eq!(woken, [true, false]);
     }
@@ -145,7 +145,7 @@ mod tests {
         let ann = watches.watch(vec![of("ann")]);
         let bob = watches.watch(vec![of("bob"), Kind::Grant.prefix()]);
         let woken = |key| {
-            watches.notify(&[Op::Delete { key }]);
+            watches.notify(&[Op::delete(key)]);
             [&ann, &bob].map(|watch| watch.changed().now_or_never().is_some())
         };
         assert_eq!(woken(of("ann")), [true, false]);

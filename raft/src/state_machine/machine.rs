@@ -188,7 +188,7 @@ impl Machine {
             }
             Payload::Normal(proposal) => {
                 let index = log_id.index;
-                let entry = proposal.decode();
+                let entry = proposal.into_entry();
                 let entry = entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
                 let outcomes = self.apply_proposal(batch, index, &entry, write_early)?;
                 requests.extend(applied_requests(&entry, index, &outcomes));

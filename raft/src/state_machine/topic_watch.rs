@@ -202,7 +202,7 @@ mod tests {
         let (woken, ()) = world.woken(append);
         assert_eq!(woken, everybody);
         let (woken, ()) = world.woken(|batch, _| {
-            batch.put(catalog::table(1), b"a write without a message".into());
+            batch.put(catalog::table(1), b"a write without a message");
         });
         assert_eq!(woken, [""; 0]);
 

@@ -238,7 +238,7 @@ fn a_refused_command_undoes_its_whole_envelope() {
     );
     state.apply_one(delete(&row_key(3)));
     // That deletion is now the last write to the table.
-    before[0] = (meta::last_write(0), at(4, 0).to_bytes().to_vec());
+    before[0] = (meta::last_write(0).into(), at(4, 0).to_bytes().to_vec());
     assert_eq!(state.dump(), before, "the refused envelope left data");
 }
 
@@ -478,10 +478,10 @@ fn each_removal_of_expired_keys_continues_after_the_last_one() {
     // Older keys are not read again, and no newer one is skipped.
     let mut below = before[0].clone();
     below.truncate(below.len() - 1);
-    let engine_write = [storage::Op::Put {
-        key: below.clone(),
-        value: b"not a real record".to_vec(),
-    }];
+    let engine_write = [storage::Op::put(
+        below.clone(),
+        b"not a real record".to_vec(),
+    )];
     state
         .engine
         .write(&engine_write, Durability::Flushed)
@@ -592,6 +592,7 @@ fn audit_records_are_stored_in_log_order_and_since_version_12_in_their_sections(
             (catalog::audit(second, 1, 2), b"two".to_vec()),
             (catalog::audit(third, 1, 3), b"three".to_vec()),
         ];
+        let expected = expected.map(|(key, line)| (key.to_vec(), line));
         assert_eq!(lines, expected, "version {apply_version}");
     }
 }

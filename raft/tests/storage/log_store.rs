@@ -1,5 +1,6 @@
 //! Tests of the log store that openraft's suite lacks: crashes, damage, failed writes and limits.
 
+use std::borrow::Cow;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -190,10 +191,7 @@ async fn a_committed_position_ahead_of_the_log_is_lowered_or_dropped() {
         append(&mut open(&engine, dir.path()).unwrap(), rows(0..5))
             .await
             .unwrap();
-        let ahead = Op::Put {
-            key: keys::committed(),
-            value: position(term, 1, 100),
-        };
+        let ahead = Op::put(keys::committed(), position(term, 1, 100));
         engine.write(&[ahead], Durability::Synced).unwrap();
         let mut log = open(&engine, dir.path()).unwrap();
         assert_eq!(log.read_committed().await.unwrap(), expected);
@@ -207,9 +205,7 @@ async fn a_log_that_lost_its_end_is_refused() {
         let mut log = open(&engine, dir.path()).unwrap();
         append(&mut log, rows(0..10)).await.unwrap();
     }
-    let last = Op::Delete {
-        key: keys::entry(9),
-    };
+    let last = Op::delete(keys::entry(9));
     engine.write(&[last], Durability::Synced).unwrap();
     let error = open(&engine, dir.path()).err().unwrap().to_string();
     assert!(error.contains("its end was lost"), "{error}");
@@ -224,11 +220,8 @@ async fn a_log_that_lost_its_end_is_refused() {
 #[tokio::test]
 async fn a_log_that_lost_its_vote_is_refused() {
     // The vote of term 7 is replaced by an older one, or missing.
-    let older = Op::Put {
-        key: keys::vote(),
-        value: vote_record(5, 2),
-    };
-    let missing = Op::Delete { key: keys::vote() };
+    let older = Op::put(keys::vote(), vote_record(5, 2));
+    let missing = Op::delete(keys::vote());
     for damage in [older, missing] {
         let (engine, dir) = (Arc::new(MemoryEngine::new()), tempfile::tempdir().unwrap());
         {
@@ -288,26 +281,9 @@ async fn a_log_that_was_truncated_is_accepted() {
 #[tokio::test]
 async fn a_log_with_a_damaged_or_missing_record_is_refused() {
     let damage: [(&str, Op); 3] = [
-        (
-            "checksum",
-            Op::Put {
-                key: keys::entry(4),
-                value: vec![1; 60],
-            },
-        ),
-        (
-            "found entry",
-            Op::Delete {
-                key: keys::entry(4),
-            },
-        ),
-        (
-            "vote",
-            Op::Put {
-                key: keys::vote(),
-                value: vec![1; 22],
-            },
-        ),
+        ("checksum", Op::put(keys::entry(4), vec![1; 60])),
+        ("found entry", Op::delete(keys::entry(4))),
+        ("vote", Op::put(keys::vote(), vec![1; 22])),
     ];
     for (what, op) in damage {
         let (engine, dir) = (Arc::new(MemoryEngine::new()), tempfile::tempdir().unwrap());
@@ -332,13 +308,7 @@ async fn a_read_detects_a_damaged_entry() {
     let log = open(&engine, dir.path()).unwrap();
     let mut reader = log.reader();
     engine
-        .write(
-            &[Op::Put {
-                key: keys::entry(4),
-                value: vec![1; 60],
-            }],
-            Durability::Synced,
-        )
+        .write(&[Op::put(keys::entry(4), vec![1; 60])], Durability::Synced)
         .unwrap();
     assert_eq!(
         reader.try_get_log_entries(5..10).await.unwrap(),
@@ -511,8 +481,8 @@ struct GatedSnapshot {
 }
 
 impl Read for GatedSnapshot {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        self.snapshot.get(key)
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        self.snapshot.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

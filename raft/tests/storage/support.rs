@@ -187,7 +187,7 @@ pub fn entry(time: u64, envelopes: Vec<Envelope>) -> Entry {
 pub fn row_key(number: u64) -> Vec<u8> {
     let mut key = Kind::Row.prefix();
     key.extend_from_slice(&number.to_be_bytes());
-    key
+    key.into()
 }
 
 /// An envelope that writes a key.

@@ -1,7 +1,10 @@
 //! The results of statements.
 
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::fmt;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
 
 use sql_syntax::statement::Statement;
 use sql_syntax::statement::{AdvisoryCall, AdvisoryLocks};
@@ -109,9 +112,86 @@ impl Answer {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rows {
     /// The columns.
-    pub columns: Vec<ResultColumn>,
+    pub columns: Columns,
     /// The rows. Each has one value per column.
     pub rows: Vec<Vec<Value>>,
+}
+
+/// The columns of a result. Clones are cheap.
+#[derive(Clone, Default)]
+pub struct Columns(Option<Arc<Shared>>);
+
+struct Shared {
+    columns: Vec<ResultColumn>,
+    /// The form in which the server sends them, which this crate does not know.
+    encoded: OnceLock<Box<dyn Any + Send + Sync>>,
+}
+
+impl Columns {
+    /// Returns `encode(columns)`. The first result of all clones is kept, so the function must
+    /// always be the same one.
+    pub fn encoded<T: Any + Clone + Send + Sync>(&self, encode: fn(&[ResultColumn]) -> T) -> T {
+        let kept = self.0.as_ref().and_then(|shared| {
+            let kept = shared.encoded.get_or_init(|| Box::new(encode(self)));
+            kept.downcast_ref::<T>()
+        });
+        kept.map_or_else(|| encode(self), T::clone)
+    }
+
+    /// Returns the memory that a cache must allow for [`Columns::encoded`].
+    pub fn encoded_bytes_max(&self) -> usize {
+        // The encoded form has each name as a text, and as JSON with up to six bytes for each one.
+        self.iter().map(|column| 7 * column.name.len() + 512).sum()
+    }
+
+    /// Changes the columns, but not those of the clones.
+    pub fn change(&mut self, change: impl FnOnce(&mut Vec<ResultColumn>)) {
+        let mut columns = self.to_vec();
+        change(&mut columns);
+        *self = columns.into();
+    }
+}
+
+impl Deref for Columns {
+    type Target = [ResultColumn];
+
+    fn deref(&self) -> &[ResultColumn] {
+        self.0.as_ref().map_or(&[], |shared| &shared.columns)
+    }
+}
+
+impl From<Vec<ResultColumn>> for Columns {
+    fn from(columns: Vec<ResultColumn>) -> Columns {
+        let encoded = OnceLock::new();
+        Columns(Some(Arc::new(Shared { columns, encoded })))
+    }
+}
+
+impl FromIterator<ResultColumn> for Columns {
+    fn from_iter<I: IntoIterator<Item = ResultColumn>>(columns: I) -> Columns {
+        Vec::from_iter(columns).into()
+    }
+}
+
+impl<'a> IntoIterator for &'a Columns {
+    type Item = &'a ResultColumn;
+    type IntoIter = std::slice::Iter<'a, ResultColumn>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl PartialEq for Columns {
+    fn eq(&self, other: &Columns) -> bool {
+        **self == **other
+    }
+}
+
+impl fmt::Debug for Columns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
+    }
 }
 
 /// A column of a result.

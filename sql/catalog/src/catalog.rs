@@ -6,8 +6,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message;
 use serde::de::DeserializeOwned;
+use storage::Key;
 use storage::check::Fields;
 use storage::keys::{Kind, catalog as keys, queues, topics};
 use storage::{Direction, KeyRange, Read};
@@ -32,11 +34,21 @@ const CACHED_RECORDS_MAX: usize = 10_000;
 #[derive(Debug)]
 pub struct Found<T> {
     /// Its key.
-    pub key: Vec<u8>,
+    pub key: Bytes,
     /// Version of the record in the snapshot.
     pub version: Version,
     /// The record.
     pub record: Arc<T>,
+}
+
+impl<T> Clone for Found<T> {
+    fn clone(&self) -> Found<T> {
+        Found {
+            key: self.key.clone(),
+            version: self.version,
+            record: Arc::clone(&self.record),
+        }
+    }
 }
 
 impl<T> Found<T> {
@@ -44,7 +56,8 @@ impl<T> Found<T> {
     /// `None` if the current transaction wrote the record, because no other transaction can change
     /// it.
     pub fn unchanged(&self) -> Option<Expectation> {
-        unchanged(&self.key, self.version)
+        let is_committed = self.version.index != PROVISIONAL_INDEX;
+        is_committed.then(|| Expectation::version(self.key.clone(), self.version))
     }
 }
 
@@ -53,7 +66,7 @@ impl Found<Table> {
     pub fn provisional(table: Table) -> Found<Table> {
         let (index, ordinal) = (PROVISIONAL_INDEX, 0);
         Found {
-            key: keys::table(table.id),
+            key: keys::table(table.id).into(),
             version: Version { index, ordinal },
             record: Arc::new(table),
         }
@@ -63,7 +76,7 @@ impl Found<Table> {
 /// Returns the expectation that `key` still has `version` when the plan is applied. Returns `None`
 /// if the current transaction wrote the value.
 pub fn unchanged(key: &[u8], version: Version) -> Option<Expectation> {
-    (version.index != PROVISIONAL_INDEX).then(|| Expectation::version(key.to_vec(), version))
+    (version.index != PROVISIONAL_INDEX).then(|| Expectation::version(Key::from(key), version))
 }
 
 /// Finds records in a snapshot. Clones are cheap and share the cache.
@@ -114,9 +127,9 @@ impl Catalog {
     pub fn sequence_at(
         &self,
         read: &dyn Read,
-        key: Vec<u8>,
+        key: impl Into<Key>,
     ) -> storage::Result<Option<Found<Sequence>>> {
-        self.sequences.get(read, key)
+        self.sequences.get(read, key.into())
     }
 
     /// Returns the sequences of a namespace, by name.
@@ -386,8 +399,10 @@ pub fn group_options(
         return Ok(None);
     }
     let key = queues::options(topic.id, group);
-    let stored = read.get(&key)?;
-    stored.map(|stored| options_in(key, &stored)).transpose()
+    let stored = read.lookup(&key)?;
+    stored
+        .map(|stored| options_in(key.into(), &stored))
+        .transpose()
 }
 
 /// A consumer group with options.
@@ -413,13 +428,13 @@ pub fn queues(read: &dyn Read, topic: Option<TopicId>) -> storage::Result<Vec<Qu
             Ok(Queue {
                 topic_id,
                 group,
-                options: options_in(key, &stored)?.record,
+                options: options_in(key.into(), &stored)?.record,
             })
         })
         .collect()
 }
 
-fn options_in(key: Vec<u8>, stored: &[u8]) -> storage::Result<Found<GroupOptions>> {
+fn options_in(key: Bytes, stored: &[u8]) -> storage::Result<Found<GroupOptions>> {
     let (version, options) = versioned(&key, stored)?;
     let options = GroupOptions::decode(options).map_err(|e| corrupt(&key, &e.to_string()))?;
     Ok(Found {
@@ -451,7 +466,9 @@ pub fn versioned<'a>(key: &[u8], stored: &'a [u8]) -> storage::Result<(Version, 
 
 /// Returns the id that is stored under a name.
 fn id_under(read: &dyn Read, key: &[u8]) -> storage::Result<Option<u32>> {
-    read.get(key)?.map(|stored| id_in(key, &stored)).transpose()
+    read.lookup(key)?
+        .map(|stored| id_in(key, &stored))
+        .transpose()
 }
 
 fn ids_under(read: &dyn Read, prefix: &[u8]) -> storage::Result<Vec<u32>> {
@@ -487,7 +504,7 @@ pub fn corrupt(key: &[u8], problem: &str) -> storage::Error {
 }
 
 /// Decoded records by key, each with the version that was read last.
-type Records<T> = quick_cache::sync::Cache<Vec<u8>, (Version, Arc<T>)>;
+type Records<T> = quick_cache::sync::Cache<Key, Found<T>>;
 
 /// The decoded records of one type.
 #[derive(Debug)]
@@ -512,36 +529,36 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T: DeserializeOwned> Cache<T> {
-    fn get(&self, read: &dyn Read, key: Vec<u8>) -> storage::Result<Option<Found<T>>> {
-        match read.get(&key)? {
-            Some(stored) => self.found(key, &stored).map(Some),
+    fn get(&self, read: &dyn Read, key: Key) -> storage::Result<Option<Found<T>>> {
+        match read.lookup(&key)? {
+            Some(stored) => self.found(&key, &stored).map(Some),
             None => Ok(None),
         }
     }
 
     fn all(&self, read: &dyn Read, prefix: &[u8]) -> storage::Result<Vec<Found<T>>> {
         read.scan(&KeyRange::prefix(prefix), Direction::Forward)
-            .map(|pair| pair.and_then(|(key, stored)| self.found(key, &stored)))
+            .map(|pair| pair.and_then(|(key, stored)| self.found(&key, &stored)))
             .collect()
     }
 
-    fn found(&self, key: Vec<u8>, stored: &[u8]) -> storage::Result<Found<T>> {
-        let (version, json) = versioned(&key, stored)?;
-        let record = match self.records.get(&key) {
-            Some((cached, record)) if cached == version => record,
-            _ => {
-                let record = Arc::new(decode::<T>(&key, json)?);
-                if version.index != PROVISIONAL_INDEX {
-                    let cached = (version, Arc::clone(&record));
-                    self.records.insert(key.clone(), cached);
-                }
-                record
-            }
-        };
-        Ok(Found {
-            key,
+    fn found(&self, key: &[u8], stored: &[u8]) -> storage::Result<Found<T>> {
+        let (version, json) = versioned(key, stored)?;
+        if let Some(cached) = self
+            .records
+            .get(key)
+            .filter(|cached| cached.version == version)
+        {
+            return Ok(cached);
+        }
+        let found = Found {
+            key: Key::from(key).into(),
             version,
-            record,
-        })
+            record: Arc::new(decode::<T>(key, json)?),
+        };
+        if version.index != PROVISIONAL_INDEX {
+            self.records.insert(key.into(), found.clone());
+        }
+        Ok(found)
     }
 }

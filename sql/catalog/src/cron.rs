@@ -23,7 +23,9 @@ pub fn schedule(
     }
     let key = keys::definition(topic.id, name);
     let stored = read.get(&key)?;
-    stored.map(|stored| schedule_in((key, stored))).transpose()
+    stored
+        .map(|stored| schedule_in((key.into(), stored)))
+        .transpose()
 }
 
 /// Decodes the stored definition of a schedule.
@@ -34,7 +36,7 @@ pub fn schedule_in((key, stored): Pair) -> storage::Result<Found<Schedule>> {
     let (version, json) = versioned(&key, &stored)?;
     let record: Schedule = decode(&key, json)?;
     Ok(Found {
-        key,
+        key: key.into(),
         version,
         record: record.into(),
     })

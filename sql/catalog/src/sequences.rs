@@ -54,12 +54,12 @@ impl SequenceCounters {
         let mut last = lock(&self.last);
         let position = last_of(&last, found, stored) + 1;
         found.record.number(position)?;
-        match last.get_mut(&found.key) {
+        match last.get_mut(&found.key[..]) {
             // The sequence was altered after this snapshot, so the plan will be rejected.
             Some((version, _)) if *version > found.version => {}
             Some(known) => *known = (found.version, position),
             None => {
-                last.insert(found.key.clone(), (found.version, position));
+                last.insert(found.key.to_vec(), (found.version, position));
             }
         }
         Some(position)
@@ -67,7 +67,7 @@ impl SequenceCounters {
 }
 
 fn last_of(last: &BTreeMap<Vec<u8>, (Version, u64)>, found: &Found<Sequence>, stored: u64) -> u64 {
-    match last.get(&found.key) {
+    match last.get(&found.key[..]) {
         Some((version, position)) if *version == found.version => stored.max(*position),
         _ => stored,
     }
@@ -145,14 +145,14 @@ fn is_of(known: &TakenNumber, found: &Found<Sequence>) -> bool {
 /// Returns the key that the record of a sequence had when it was created.
 fn first_key(found: &Found<Sequence>) -> Cow<'_, [u8]> {
     match &found.record.first_name {
-        Some((namespace, name)) => Cow::Owned(keys::sequence(*namespace, name)),
+        Some((namespace, name)) => Cow::Owned(keys::sequence(*namespace, name).into()),
         None => Cow::Borrowed(&found.key),
     }
 }
 
 /// Positions that an interrupted attempt to run the statement has taken, and that its next attempt
 /// uses, with the version of the sequence's record.
-type Spare = BTreeMap<Vec<u8>, (Version, VecDeque<u64>)>;
+type Spare = BTreeMap<Bytes, (Version, VecDeque<u64>)>;
 
 /// The running statement.
 struct Running {
@@ -420,7 +420,7 @@ impl Running {
         let at = match known {
             Some(at) => at,
             None => {
-                let spare = self.spare.remove(&found.key);
+                let spare = self.spare.remove(&found.key[..]);
                 let spare = spare.filter(|(version, _)| *version == found.version);
                 self.used.push(Used {
                     last: sequence_position(&*self.read, &found.record)?,

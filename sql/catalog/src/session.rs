@@ -1,6 +1,7 @@
 //! The caller of a statement, and the services that the server provides to the planner.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use sql_syntax::names::QualifiedName;
@@ -52,7 +53,7 @@ pub struct Session<'a> {
     /// The time of the statement. NOW() returns it everywhere in the statement.
     pub now: WallTimeUs,
     /// IP address of the client, for the audit log.
-    pub ip: Option<&'a str>,
+    pub ip: Option<IpAddr>,
     /// The `traceparent` that the statement's messages get, or empty.
     pub traceparent: &'a str,
     /// The process id that PostgreSQL's clients know for their connection, or 0 for HTTP.
@@ -161,7 +162,7 @@ impl<'a> Session<'a> {
     /// # Errors
     /// Those of [`Session::namespace_of`]. If the session has a search path, a missing
     /// namespace is not an error, because the object is then just not found.
-    pub fn path_of(&self, name: &'a QualifiedName) -> Result<Vec<&'a str>> {
+    pub fn path_of(&self, name: &'a QualifiedName) -> Result<temporary::SearchPath<'a>> {
         let (written, own) = (name.namespace.as_deref(), self.temporary_namespace());
         let path = temporary::search_path(written, self.namespaces(), own)?;
         match path.is_empty() {

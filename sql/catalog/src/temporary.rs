@@ -4,11 +4,15 @@
 //! PostgreSQL, a name without a namespace is looked up there first, and `pg_temp` stands for this
 //! namespace. No statement can use the temporary namespace of another session.
 
+use smallvec::{SmallVec, smallvec};
 pub use sql_syntax::names::PG_TEMP;
 use types::{Error, ErrorCode, Result};
 
 /// The prefix of the names of temporary namespaces. A number follows it.
 pub const PREFIX: &str = "pg_temp_";
+
+/// The namespaces in which a name is looked up, in order.
+pub type SearchPath<'a> = SmallVec<[&'a str; 4]>;
 
 /// Returns the namespaces in which a relation is looked up, in order. `written` is the namespace in
 /// its name, `current` are those of the session, and `own` is the namespace of the session's
@@ -20,11 +24,11 @@ pub fn search_path<'a>(
     written: Option<&'a str>,
     current: impl IntoIterator<Item = &'a str>,
     own: Option<&'a str>,
-) -> Result<Vec<&'a str>> {
+) -> Result<SearchPath<'a>> {
     if let Some(written) = written {
-        return Ok(vec![resolve(written, own)?]);
+        return Ok(smallvec![resolve(written, own)?]);
     }
-    let mut path: Vec<&str> = own.into_iter().collect();
+    let mut path: SearchPath<'_> = own.into_iter().collect();
     for name in current {
         path.push(resolve(name, own)?);
     }

@@ -7,6 +7,7 @@
 //! which a reason could not be passed. The reason is therefore a property of the thread, for the
 //! duration of a call.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::ops::Deref;
 
@@ -32,6 +33,8 @@ pub enum Reason {
     /// change it then, which must not fail the writer. The notes of a transaction about its dropped
     /// sources count too, because nobody else has them.
     Schedule,
+    /// The code adds an expectation of its own for the record.
+    Expected,
 }
 
 thread_local! {
@@ -63,8 +66,8 @@ impl Drop for Outer {
 pub struct Unexpected<R>(pub Reason, pub R);
 
 impl<R: Deref<Target: Read>> Read for Unexpected<R> {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        unexpected(self.0, || self.1.get(key))
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        unexpected(self.0, || self.1.lookup(key))
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

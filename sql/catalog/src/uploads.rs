@@ -146,10 +146,7 @@ mod tests {
         assert_eq!(expectation.key, change.key);
         let version = Version { index, ordinal: 0 };
         let value = [&version.to_bytes()[..], &change.after.unwrap()].concat();
-        let put = Op::Put {
-            key: change.key.to_vec(),
-            value,
-        };
+        let put = Op::put(change.key.to_vec(), value);
         engine.write(&[put], Durability::Flushed).unwrap();
     }
 

@@ -89,6 +89,7 @@ fn count(bytes: isize) {
 
 /// Returns the size of a block. The conversion never fails, because no layout is larger than
 /// [`isize::MAX`].
+#[inline]
 fn size(layout: Layout) -> isize {
     layout.size().cast_signed()
 }

@@ -57,6 +57,7 @@ use crate::direct::program::Program;
 use crate::limits::{QUERY_MERGE_BYTES, RESULT_ROWS_MAX};
 use crate::select::exact_types;
 use crate::select::param_type::Described;
+use crate::select::shapes::Shapes;
 use crate::tables::join_lookups::LookUpJoins;
 use crate::writes::with_tables::WithTables;
 
@@ -73,6 +74,7 @@ pub struct QueryEngine {
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) catalog: Catalog,
     pub(super) keys: Erased<KeyCache>,
+    pub(super) shapes: Erased<Shapes>,
     pub(super) programs: Erased<Kept<Program>>,
     pub(super) described: Erased<Kept<Described>>,
     pub(super) state: Erased<SessionState>,
@@ -106,6 +108,7 @@ impl QueryEngine {
             entropy,
             catalog: Catalog::new(),
             keys: Erased::default(),
+            shapes: Erased::default(),
             programs: Erased::default(),
             described: Erased::default(),
             state: Erased::new(session_state(ordering::rules())),
@@ -178,6 +181,7 @@ impl QueryEngine {
         QueryEngine {
             catalog: Catalog::new(),
             keys: Erased::default(),
+            shapes: Erased::default(),
             programs: Erased::default(),
             described: Erased::default(),
             ..self.clone()
@@ -212,7 +216,7 @@ impl QueryEngine {
         if let Some(rows) = self.few_rows(&read, query, session, params)? {
             return Ok(rows);
         }
-        self.query(read, query, session, params).await
+        Box::pin(self.query(read, query, session, params)).await
     }
 
     /// Answers a query that reaches few rows. Returns `None` if DataFusion must run it.
@@ -279,7 +283,7 @@ impl QueryEngine {
             collector.add(&batch)?;
         }
         Ok(Rows {
-            columns: collector.columns,
+            columns: collector.columns.into(),
             rows: collector.rows,
         })
     }

@@ -95,3 +95,7 @@ pub const DIRECT_COPIES_MAX_BYTES: usize = 8 * MIB;
 pub const KEPT_MAX_BYTES: usize = 32 * MIB;
 /// Maximum memory of one bound query. Beyond: it is bound for each execution.
 pub const KEPT_QUERY_MAX_BYTES: usize = MIB;
+
+/// Memory for the decoders and columns of reads by key. Beyond: those that are rarely used are made
+/// again. Each also has the limit of one bound query.
+pub const SHAPES_MAX_BYTES: usize = 16 * MIB;

@@ -114,14 +114,14 @@ fn place(state: &State<'_>, table: &Table, owner: Option<&str>, row: &StoredRow)
         let stored = state.read.get(&key)?;
         stored.map(|stored| Ok(versioned(&stored)?.0)).transpose()
     };
-    let last_write = version_of(meta::last_write(table.storage_id()))?;
+    let last_write = version_of(meta::last_write(table.storage_id()).into())?;
     ensure!(
         last_write.is_none_or(|last| row.version.index <= last.index),
         "the row is newer than the last write to {}",
         table.qualified_name()
     );
     if let Some(owner) = owner
-        && let Some(dropped) = version_of(catalog::dropped_user(owner))?
+        && let Some(dropped) = version_of(catalog::dropped_user(owner).into())?
     {
         let is_later = row.version.index >= dropped.index;
         ensure!(is_later, "the row belongs to the dropped user {owner:?}");

@@ -96,14 +96,14 @@ fn sums(read: &dyn Read, next: &[u8]) -> Result<()> {
         if *key < *next
             && let Some((owner, size @ 1..)) = owned_file(versioned(&stored)?.1)
         {
-            add(keys::files(&owner), size);
+            add(keys::files(&owner).into(), size);
         }
     }
     let mut stored = BTreeMap::new();
     for pair in under(read, &Kind::UserBytes.prefix()) {
         let (key, value) = pair?;
         if counted_by(&key).is_some() {
-            add(keys::total(&split_count(&key)?.1), number(&value)?);
+            add(keys::total(&split_count(&key)?.1).into(), number(&value)?);
         } else if key != keys::cursor() {
             stored.insert(key, number(&value)?);
         }

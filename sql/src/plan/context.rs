@@ -9,6 +9,7 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions::{NO_GROUPS, Permissions};
 use sql_catalog::sequences::SequenceCounters;
 use sql_catalog::session::{Inject, Param, Session};
+use sql_catalog::temporary::SearchPath;
 use sql_catalog::unexpected::{Reason, Unexpected, unexpected};
 use sql_query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
@@ -242,7 +243,7 @@ impl Context<'_> {
     ///
     /// # Errors
     /// `PERMISSION_DENIED` if the name or USE selects a system namespace.
-    pub fn search_path<'n>(&'n self, name: &'n QualifiedName) -> Result<Vec<&'n str>> {
+    pub fn search_path<'n>(&'n self, name: &'n QualifiedName) -> Result<SearchPath<'n>> {
         let mut path = self.session.path_of(name)?;
         if name.namespace.is_some() || self.session.search_path.is_empty() {
             for namespace in &path {

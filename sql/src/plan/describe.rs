@@ -223,11 +223,7 @@ impl Planner {
                 self.describe_query(context, query, found).await.map(Some)
             }
             Statement::Insert(insert) => {
-                let table = target(
-                    context,
-                    (&insert.table, "insert into"),
-                    &insert.privileges(),
-                )?;
+                let table = target(context, (&insert.table, "insert into"), insert.privileges())?;
                 found.reach(insert::highest_param(insert)?);
                 let relations = Relations {
                     table: &table,
@@ -314,7 +310,7 @@ impl Planner {
                 return Ok(columns);
             };
             let rows = columns.map(|columns| Rows {
-                columns,
+                columns: columns.into(),
                 rows: Vec::new(),
             });
             tables.add_rows(&part.name, names, rows)?;
@@ -378,7 +374,7 @@ impl Planner {
         let (read, samples) = (Arc::clone(&context.read), found.samples());
         let answer = self.read(read, statement, &context.session, &samples).await;
         let columns = match answer? {
-            Answer::Rows(rows) => Some(rows.columns),
+            Answer::Rows(rows) => Some(rows.columns.to_vec()),
             Answer::Done { .. } => None,
         };
         Ok(found.description(columns))

@@ -131,17 +131,17 @@ impl Draft {
     }
 
     /// Puts a value, and expects that the key has none yet.
-    pub fn put_new(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        let key = Bytes::from(key);
+    pub fn put_new(&mut self, key: impl Into<Bytes>, value: Vec<u8>) {
+        let key: Bytes = key.into();
         self.expectations.push(Expectation::absent(key.clone()));
         self.change(key, Some(value));
     }
 
-    pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
+    pub fn put(&mut self, key: impl Into<Bytes>, value: Vec<u8>) {
         self.change(key, Some(value));
     }
 
-    pub fn delete(&mut self, key: Vec<u8>) {
+    pub fn delete(&mut self, key: impl Into<Bytes>) {
         self.change(key, None);
     }
 
@@ -329,7 +329,7 @@ impl Draft {
             action: entry.action.to_owned(),
             target: cut(entry.target),
             details: cut(entry.details),
-            ip_address: session.ip.map(str::to_owned),
+            ip_address: session.ip.map(|ip| ip.to_string()),
             subject_user_id: entry.subject.map(cut),
         };
         self.command(CommandKind::Audit(Audit {

@@ -5,6 +5,7 @@
 //! [`Reason`](sql_catalog::unexpected::Reason) at the read, and an expectation that the planner
 //! itself gives for the key.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use sql_catalog::catalog::{PROVISIONAL_INDEX, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::unexpected::is_expected;
+use storage::Key;
 use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Scan, Snapshot, Visitor};
 use types::command::{CommandKind, Expectation, ExpectationKind};
@@ -186,11 +188,11 @@ fn replaced_definitions(plan: &Plan) -> BTreeSet<Bytes> {
 }
 
 impl Read for Lookups {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        let value = self.base.get(key)?;
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        let value = self.base.lookup(key)?;
         let rule = self.rule(key);
         if rule != Rule::Nothing {
-            let key = Bytes::copy_from_slice(key);
+            let key = Bytes::from(Key::from(key));
             let expected = match &value {
                 None => Expectation::absent(key),
                 Some(_) if rule == Rule::Presence => Expectation::exists(key),

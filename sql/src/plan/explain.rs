@@ -28,8 +28,8 @@ pub(super) async fn answer(
     let statement = &*view_writes::on_table(context, statement)?;
     let (name, change, privileges) = match statement {
         Statement::Insert(insert) => (&insert.table, "insert into", insert.privileges()),
-        Statement::Update(update) => (&update.table, "update", permissions::UPDATE.to_vec()),
-        Statement::Delete(delete) => (&delete.table, "delete from", permissions::DELETE.to_vec()),
+        Statement::Update(update) => (&update.table, "update", permissions::UPDATE),
+        Statement::Delete(delete) => (&delete.table, "delete from", permissions::DELETE),
         other => {
             let message = format!("EXPLAIN does not support {}", other.kind());
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
@@ -39,7 +39,7 @@ pub(super) async fn answer(
     if let Statement::Update(_) = statement {
         check_kind(&table)?;
     }
-    context.permissions().require(&table, &privileges)?;
+    context.permissions().require(&table, privileges)?;
     let query: Option<Box<Query>> = match statement {
         Statement::Insert(insert) => match &insert.source {
             InsertSource::Query(query) => Some(query.clone()),
@@ -101,7 +101,8 @@ pub(super) async fn answer(
         columns: vec![
             ResultColumn::new("plan_type", DataType::Text),
             ResultColumn::new("plan", DataType::Text),
-        ],
+        ]
+        .into(),
         rows: vec![vec![text("write".to_owned()), text(write)]],
     };
     if let Some(query) = query {

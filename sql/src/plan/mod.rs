@@ -241,7 +241,7 @@ impl Planner {
             Statement::ChangeAllowList(change) => allow_list::change(context, change),
             Statement::Wait(wait) => steps::wait(context, wait),
             Statement::Notify(notify) => steps::notify(context, notify),
-            Statement::Publish(publish) => publish::plan_as(context, publish, "").await,
+            Statement::Publish(publish) => Box::pin(publish::plan_as(context, publish, "")).await,
             Statement::Redrive(redrive) => redrive::plan(context, redrive),
             Statement::DefineGroup(define) => queues::define(context, define),
             Statement::ResetGroup(reset) => groups::reset(context, reset),
@@ -377,7 +377,7 @@ impl Planner {
             )),
             Statement::Explain(query, options) => {
                 let explained = self.engine.explain(read, query, session, params, *options);
-                Ok(Answer::Rows(explained.await?))
+                Ok(Answer::Rows(Box::pin(explained).await?))
             }
             _ => {
                 let context = Context {
@@ -388,7 +388,7 @@ impl Planner {
                     in_transaction: false,
                 };
                 if let Statement::ExplainWrite(statement, options) = statement {
-                    return explain::answer(&context, statement, *options).await;
+                    return Box::pin(explain::answer(&context, statement, *options)).await;
                 }
                 params::check_count(0, params)?;
                 show::answer(&context, statement)

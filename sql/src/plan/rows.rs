@@ -19,15 +19,19 @@ mod stale_keys;
 pub(super) mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged, versioned};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_functions::values::assignment::assign;
 use sql_functions::values::datetime;
 use sql_query::{Clause, CompiledExpr, RowAccess, RowReader, StoredRow, SystemReason, owner};
+use storage::Key;
 use storage::keys::{catalog, rows as keys};
 use types::command::{Change, Expectation, RowEvent};
 use types::grant::Privilege;
@@ -81,6 +85,9 @@ pub(super) struct RowWriter<'a> {
     defaults: OnceLock<Vec<Option<CompiledExpr>>>,
 }
 
+/// A list with an element for each changed row. Most statements change one.
+type PerRow<T> = SmallVec<[T; 1]>;
+
 /// A row before the statement, with the index entries that it has.
 struct OldRow<'c> {
     row: &'c StoredRow,
@@ -89,7 +96,7 @@ struct OldRow<'c> {
 
 /// The key, the bytes and the index entries of a row after the statement.
 struct NewRow {
-    key: Vec<u8>,
+    key: Bytes,
     row: Vec<u8>,
     /// The time of its last write, if the table has a TTL.
     written_at: Option<WallTimeUs>,
@@ -99,8 +106,8 @@ struct NewRow {
 /// The keys of the changed rows before and after the statement.
 #[derive(Default)]
 struct KeySets {
-    old: BTreeSet<Vec<u8>>,
-    new: BTreeSet<Vec<u8>>,
+    old: BTreeSet<Key>,
+    new: BTreeSet<Key>,
 }
 
 impl<'a> RowWriter<'a> {
@@ -189,7 +196,7 @@ impl<'a> RowWriter<'a> {
     // ---- One row -----------------------------------------------------------------------------
 
     /// Returns the key of a row.
-    pub fn key(&self, values: &[Value]) -> types::Result<Vec<u8>> {
+    pub fn key(&self, values: &[Value]) -> types::Result<Key> {
         let primary_key = self.prepared.primary_key.iter().map(|at| &values[*at]);
         let key = keys::row(self.prepared.table.storage_id(), self.owner, primary_key);
         check_key(&key)?;
@@ -198,12 +205,12 @@ impl<'a> RowWriter<'a> {
 
     /// Returns the key of a row after a change. In a table without a primary key, a new row gets a
     /// row id, which it keeps.
-    fn key_after(&self, change: &RowChange, values: &[Value]) -> Result<Vec<u8>> {
+    fn key_after(&self, change: &RowChange, values: &[Value]) -> Result<Key> {
         if self.prepared.table.has_primary_key() {
             return Ok(self.key(values)?);
         }
         if let RowChange::Update { before, .. } = change {
-            return Ok(before.key.clone());
+            return Ok(before.key[..].into());
         }
         let entropy = &self.context.planner.inject.entropy;
         loop {
@@ -219,16 +226,12 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Returns the keys of a row in unique indexes, each with the position of the index.
-    pub fn unique_keys(
-        &self,
-        values: &[Value],
-        key: &[u8],
-    ) -> types::Result<Vec<(usize, Vec<u8>)>> {
+    pub fn unique_keys(&self, values: &[Value], key: &[u8]) -> types::Result<Vec<(usize, Key)>> {
         let entries = self.prepared.entries(&[self.indexed(values, key)])?;
         let entries = entries.into_iter().flatten();
         Ok(entries
             .filter(|e| e.is_unique)
-            .map(|e| (e.index, e.key))
+            .map(|e| (e.index, e.key.into()))
             .collect())
     }
 
@@ -422,7 +425,7 @@ impl<'a> RowWriter<'a> {
             return self.relay(changes);
         }
         let expired = self.expired_holders(changes)?;
-        let changes: Vec<&RowChange> = expired.iter().chain(changes).collect();
+        let changes: PerRow<&RowChange> = expired.iter().chain(changes).collect();
         let mut sets = KeySets::default();
         let old_rows = self.old_rows(&changes, &mut sets)?;
         let new_rows = self.new_rows(&changes, &mut sets)?;
@@ -453,7 +456,7 @@ impl<'a> RowWriter<'a> {
         &mut self,
         changes: &[&'c RowChange],
         sets: &mut KeySets,
-    ) -> Result<Vec<Option<OldRow<'c>>>> {
+    ) -> Result<PerRow<Option<OldRow<'c>>>> {
         let rows: Vec<&StoredRow> = changes
             .iter()
             .filter_map(|change| change.before())
@@ -461,7 +464,7 @@ impl<'a> RowWriter<'a> {
         let indexed = rows.iter().map(|row| self.indexed(&row.values, &row.key));
         let entries = self.stored_entries(&indexed.collect::<Vec<_>>())?;
         let mut rows = rows.into_iter().zip(entries);
-        let mut old = Vec::with_capacity(changes.len());
+        let mut old = PerRow::with_capacity(changes.len());
         for change in changes {
             let row = change.before().and_then(|_| rows.next());
             let mut row = row.map(|(row, entries)| OldRow { row, entries });
@@ -470,11 +473,11 @@ impl<'a> RowWriter<'a> {
                 self.draft.expect(unchanged(&row.key, row.version));
                 for entry in std::mem::take(entries) {
                     if self.has_entry(&entry, &row.key)? {
-                        sets.old.insert(entry.key.clone());
+                        sets.old.insert(entry.key[..].into());
                         entries.push(entry);
                     }
                 }
-                sets.old.insert(row.key.clone());
+                sets.old.insert(row.key[..].into());
             }
             old.push(row);
         }
@@ -528,8 +531,8 @@ impl<'a> RowWriter<'a> {
         &mut self,
         changes: &[&RowChange],
         sets: &mut KeySets,
-    ) -> Result<Vec<Option<NewRow>>> {
-        let mut rows = Vec::with_capacity(changes.len());
+    ) -> Result<PerRow<Option<NewRow>>> {
+        let mut rows = PerRow::with_capacity(changes.len());
         for change in changes {
             work::step(work::WRITE_STEPS)?;
             if let Some(values) = change.after() {
@@ -537,12 +540,20 @@ impl<'a> RowWriter<'a> {
             }
         }
         let indexed = rows.iter().map(|(values, key)| self.indexed(values, key));
-        let entries = self.prepared.whole_entries(&indexed.collect::<Vec<_>>())?;
-        let mut rows = rows.into_iter().zip(entries);
-        let mut new = Vec::with_capacity(changes.len());
+        let entries = match self.prepared.indexes.is_empty() {
+            true => Vec::new(),
+            false => self
+                .prepared
+                .whole_entries(&indexed.collect::<PerRow<_>>())?,
+        };
+        let mut rows = rows
+            .into_iter()
+            .zip(entries.into_iter().chain(iter::repeat_with(Vec::new)));
+        let mut new = PerRow::with_capacity(changes.len());
         for change in changes {
             let row = change.after().and_then(|_| rows.next());
-            let row = row.map(|((_, key), entries)| self.new_row(change, key, entries, sets));
+            let row =
+                row.map(|((_, key), entries)| self.new_row(change, key.into(), entries, sets));
             new.push(row.transpose()?);
         }
         Ok(new)
@@ -553,7 +564,7 @@ impl<'a> RowWriter<'a> {
     fn new_row(
         &mut self,
         change: &RowChange,
-        key: Vec<u8>,
+        key: Bytes,
         entries: Vec<IndexEntry>,
         sets: &mut KeySets,
     ) -> Result<NewRow> {
@@ -574,18 +585,15 @@ impl<'a> RowWriter<'a> {
         // Also record the keys of other indexes, so that `remove_old` does not delete an entry that
         // the row still needs.
         let shared = entries.iter().filter(|entry| !entry.is_unique);
-        sets.new.extend(shared.map(|entry| entry.key.clone()));
-        let absent: Vec<Expectation> = std::iter::once(&key)
-            .chain(
-                entries
-                    .iter()
-                    .filter(|entry| entry.is_unique)
-                    .map(|entry| &entry.key),
-            )
-            .filter(|key| !sets.old.contains(*key))
-            .map(|key| Expectation::absent(key.clone()))
-            .collect();
-        self.draft.expect(absent);
+        sets.new.extend(shared.map(|entry| entry.key[..].into()));
+        let is_new = |key: &[u8]| !sets.old.contains(key);
+        self.draft
+            .expect(is_new(&key).then(|| Expectation::absent(key.clone())));
+        let unique = entries
+            .iter()
+            .filter(|entry| entry.is_unique && is_new(&entry.key));
+        self.draft
+            .expect(unique.map(|entry| Expectation::absent(Key::from(&entry.key[..]))));
         Ok(NewRow {
             key,
             row,
@@ -603,8 +611,8 @@ impl<'a> RowWriter<'a> {
         index: Option<usize>,
         values: &[Value],
     ) -> Result<()> {
-        let taken = !sets.new.insert(key.to_vec())
-            || (!sets.old.contains(key) && self.context.snapshot().get(key)?.is_some());
+        let taken = !sets.new.insert(key.into())
+            || (!sets.old.contains(key) && self.context.snapshot().lookup(key)?.is_some());
         if taken {
             return Err(self.unique_violation(index, values).into());
         }
@@ -650,11 +658,11 @@ impl<'a> RowWriter<'a> {
             }
             // If the statement writes another row under this key, the deletion is needed only to
             // send a message.
-            if event.is_some() || !sets.new.contains(&before.key) {
+            if event.is_some() || !sets.new.contains(&before.key[..]) {
                 self.push(before.key.clone(), None, event)?;
             }
             for entry in &old_row.entries {
-                if !sets.new.contains(&entry.key) {
+                if !sets.new.contains(&entry.key[..]) {
                     self.push(entry.key.clone(), None, None)?;
                 }
             }
@@ -712,7 +720,7 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Returns the key under which the time of a row's last write is stored.
-    fn time_key(&self, row_key: &[u8], written_at: WallTimeUs) -> Vec<u8> {
+    fn time_key(&self, row_key: &[u8], written_at: WallTimeUs) -> Key {
         let table = self.prepared.table.storage_id();
         let row = row_key.get(keys::table_prefix(table).len()..);
         keys::row_time(table, written_at, row.unwrap_or_default())
@@ -721,10 +729,11 @@ impl<'a> RowWriter<'a> {
     /// Adds a change to the draft, within the size of an envelope.
     pub fn push(
         &mut self,
-        key: Vec<u8>,
+        key: impl Into<Bytes>,
         after: Option<Vec<u8>>,
         event: Option<RowEvent>,
     ) -> types::Result<()> {
+        let key: Bytes = key.into();
         let before_bytes = event
             .as_ref()
             .and_then(|e| e.before.as_ref())
@@ -733,7 +742,7 @@ impl<'a> RowWriter<'a> {
             .add(&key, after.as_ref().map_or(0, Vec::len) + before_bytes);
         within_plan(self.size.counted()).inspect_err(|_| self.is_full = true)?;
         self.draft.push(Change {
-            key: key.into(),
+            key,
             after: after.map(Bytes::from),
             event,
         });
@@ -752,6 +761,10 @@ impl<'a> RowWriter<'a> {
         // NOT VALID or depends on the time.
         if self.prepared.checks.iter().any(|check| !check.is_valid) {
             self.check(changes.iter().filter_map(RowChange::after), true)?;
+        }
+        let is_update = |change: &RowChange| matches!(change, RowChange::Update { .. });
+        if !changes.iter().any(is_update) {
+            return Ok(changes);
         }
         let mut kept = Vec::with_capacity(changes.len());
         for change in changes {
@@ -776,7 +789,8 @@ impl<'a> RowWriter<'a> {
 /// Expects that the account of `owner` is unchanged, or still does not exist. Returns true if it
 /// exists.
 fn expect_same_account(context: &Context<'_>, draft: &mut Draft, owner: &str) -> Result<bool> {
-    let account = context.catalog().user(context.snapshot(), owner)?;
+    let read = context.unexpected(Reason::Expected);
+    let account = context.catalog().user(&read, owner)?;
     match &account {
         Some(account) => draft.expect_unchanged(account),
         None => draft.expect([Expectation::absent(catalog::user(owner))]),

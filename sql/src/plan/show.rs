@@ -110,7 +110,8 @@ fn namespaces(context: &Context<'_>) -> Result<Answer> {
         columns: vec![
             ResultColumn::new("name", DataType::Text),
             ResultColumn::new("created_at", DataType::Timestamp),
-        ],
+        ]
+        .into(),
         rows,
     }))
 }
@@ -134,7 +135,8 @@ fn tables(context: &Context<'_>, namespace: Option<&str>) -> Result<Answer> {
             ResultColumn::new("table_name", DataType::Text),
             ResultColumn::new("table_type", DataType::Text),
             ResultColumn::new("created_at", DataType::Timestamp),
-        ],
+        ]
+        .into(),
         rows,
     }))
 }
@@ -185,7 +187,8 @@ fn describe(context: &Context<'_>, name: &QualifiedName) -> Result<Answer> {
             ResultColumn::new("is_nullable", DataType::Boolean),
             ResultColumn::new("is_primary_key", DataType::Boolean),
             ResultColumn::new("column_default", DataType::Text),
-        ],
+        ]
+        .into(),
         rows,
     }))
 }

@@ -15,7 +15,7 @@ mod spill;
 mod subjects;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use prost::Message;
@@ -106,6 +106,7 @@ pub struct Mark {
 impl Transaction {
     /// Creates a transaction whose first statement is planned on `base`.
     pub fn new(base: Arc<dyn Snapshot>) -> Transaction {
+        static DECLARED: LazyLock<Arc<CheckTimes>> = LazyLock::new(Arc::default);
         Transaction {
             base,
             reads: None,
@@ -120,7 +121,7 @@ impl Transaction {
             removed: Vec::new(),
             deferred: Vec::new(),
             examined: 0,
-            check_times: Arc::default(),
+            check_times: Arc::clone(&DECLARED),
             relayed_bytes: None,
             user_notifies: 0,
         }
@@ -262,6 +263,7 @@ impl Transaction {
             return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
         }
         self.index_commands();
+        self.expectations.reserve(plan.expectations.len());
         for expectation in plan.expectations {
             if let Some(expectation) = self.about_base(expectation)? {
                 if is_about_prefix(&expectation) {
@@ -270,7 +272,10 @@ impl Transaction {
                 self.expectations.push(expectation);
             }
         }
-        self.commands.extend(plan.commands);
+        match self.commands.is_empty() {
+            true => self.commands = plan.commands,
+            false => self.commands.extend(plan.commands),
+        }
         self.relayed_bytes = relayed_bytes;
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Names of tables, topics and other objects: folding, validation and the default namespace.
 
+use std::borrow::Cow;
+
 use sqlparser::ast::{Function, Ident, ObjectName, ObjectNamePart, TableAlias, TableFactor};
 use types::limits::NAME_MAX_BYTES;
 use types::opaque::vector;
@@ -172,9 +174,14 @@ pub fn alias_of(factor: &TableFactor) -> Option<&TableAlias> {
 /// Returns the name that an identifier in SQL stands for. As in PostgreSQL, unquoted identifiers
 /// fold to lower case, and letters outside ASCII stay as they are.
 pub fn fold(ident: &Ident) -> String {
-    match ident.quote_style {
-        Some(_) => ident.value.clone(),
-        None => ident.value.to_ascii_lowercase(),
+    folded(ident).into_owned()
+}
+
+/// Same as [`fold`], but copies only a name that changes.
+pub fn folded(ident: &Ident) -> Cow<'_, str> {
+    match ident.quote_style.is_none() && ident.value.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        true => Cow::Owned(ident.value.to_ascii_lowercase()),
+        false => Cow::Borrowed(&ident.value),
     }
 }
 

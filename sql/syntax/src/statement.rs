@@ -328,17 +328,13 @@ pub struct Insert {
 
 impl Insert {
     /// The privileges that the statement needs on the table.
-    pub fn privileges(&self) -> Vec<Privilege> {
-        let mut privileges = vec![Privilege::Insert];
-        if self.on_conflict.is_some() || self.returning.is_some() {
-            privileges.push(Privilege::Select);
+    pub fn privileges(&self) -> &'static [Privilege] {
+        use Privilege::{Insert, Select, Update};
+        match self.on_conflict.as_ref().map(|clause| &clause.action) {
+            Some(ConflictAction::Update { .. }) => &[Insert, Select, Update],
+            None if self.returning.is_none() => &[Insert],
+            _ => &[Insert, Select],
         }
-        if let Some(on_conflict) = &self.on_conflict
-            && let ConflictAction::Update { .. } = on_conflict.action
-        {
-            privileges.push(Privilege::Update);
-        }
-        privileges
     }
 }
 

@@ -18,6 +18,7 @@ use types::ids::{Offset, PartitionId, TopicId};
 use super::Kind;
 use super::encoding::put_bytes;
 use super::queues::numbered;
+use crate::Key;
 
 /// The first field of a [`link`].
 pub const LINK: u8 = 1;
@@ -37,53 +38,53 @@ pub const EDGE: u8 = 7;
 type Place<'a> = (TopicId, &'a str, PartitionId);
 
 /// The prefix of the keys with this first field.
-pub fn prefix(part: u8) -> Vec<u8> {
-    [Kind::Child.prefix(), vec![part]].concat()
+pub fn prefix(part: u8) -> Key {
+    Kind::Child.prefix().with(&[part])
 }
 
 /// The key of the record that leads from a child to its parent.
-pub fn link(place: Place<'_>, offset: Offset) -> Vec<u8> {
+pub fn link(place: Place<'_>, offset: Offset) -> Key {
     numbered(&with_place(prefix(LINK), place), offset)
 }
 
 /// The key that counts the descendants of a job that is no child itself.
-pub fn family(place: Place<'_>, chain: u64, offset: Offset) -> Vec<u8> {
+pub fn family(place: Place<'_>, chain: u64, offset: Offset) -> Key {
     let families = numbered(&with_place(prefix(FAMILY), place), chain);
     numbered(&families, offset)
 }
 
 /// The key that lists a child in its [`family`].
-pub fn member(family: &[u8], place: Place<'_>, offset: Offset) -> Vec<u8> {
-    numbered(&with_place(family.to_vec(), place), offset)
+pub fn member(family: &[u8], place: Place<'_>, offset: Offset) -> Key {
+    numbered(&with_place(family.into(), place), offset)
 }
 
 /// The key that marks a group's partition which may have lost children.
-pub fn review(place: Place<'_>) -> Vec<u8> {
+pub fn review(place: Place<'_>) -> Key {
     with_place(prefix(REVIEW), place)
 }
 
 /// The prefix of the dead jobs of a chain, and of the dead descendants of its jobs.
-pub fn dead_jobs(place: Place<'_>, chain: u64) -> Vec<u8> {
+pub fn dead_jobs(place: Place<'_>, chain: u64) -> Key {
     numbered(&with_place(prefix(DEAD), place), chain)
 }
 
 /// The prefix of the [`edge`] keys of a group.
-pub fn edges(group: (TopicId, &str)) -> Vec<u8> {
+pub fn edges(group: (TopicId, &str)) -> Key {
     with_group(prefix(EDGE), group)
 }
 
 /// The key which says that jobs of one group have had descendants in another.
-pub fn edge(from: (TopicId, &str), to: (TopicId, &str)) -> Vec<u8> {
+pub fn edge(from: (TopicId, &str), to: (TopicId, &str)) -> Key {
     with_group(edges(from), to)
 }
 
-fn with_group(mut key: Vec<u8>, (topic, group): (TopicId, &str)) -> Vec<u8> {
+fn with_group(mut key: Key, (topic, group): (TopicId, &str)) -> Key {
     key.extend_from_slice(&topic.to_be_bytes());
     put_bytes(&mut key, group.as_bytes());
     key
 }
 
-fn with_place(key: Vec<u8>, (topic, group, partition): Place<'_>) -> Vec<u8> {
+fn with_place(key: Key, (topic, group, partition): Place<'_>) -> Key {
     let mut key = with_group(key, (topic, group));
     key.extend_from_slice(&partition.to_be_bytes());
     key

@@ -11,37 +11,38 @@ use types::ids::TopicId;
 use super::Kind;
 use super::encoding::{MalformedKey, put_bytes, take_name, take_u32};
 use super::topics::topic_prefix;
+use crate::Key;
 
 const NEXT: u8 = 0;
 const LAST: u8 = 1;
 
 /// The key of a schedule's definition.
-pub fn definition(topic: TopicId, name: &str) -> Vec<u8> {
+pub fn definition(topic: TopicId, name: &str) -> Key {
     named(definitions(topic), name)
 }
 
 /// The prefix of all [`definition`] keys of a topic.
-pub fn definitions(topic: TopicId) -> Vec<u8> {
+pub fn definitions(topic: TopicId) -> Key {
     topic_prefix(Kind::Cron, topic)
 }
 
 /// The key of a schedule's next time.
-pub fn next(topic: TopicId, name: &str) -> Vec<u8> {
+pub fn next(topic: TopicId, name: &str) -> Key {
     named(times(NEXT, topic), name)
 }
 
 /// The prefix of the [`next`] keys of all topics.
-pub fn next_prefix() -> Vec<u8> {
-    [Kind::CronTime.prefix(), vec![NEXT]].concat()
+pub fn next_prefix() -> Key {
+    Kind::CronTime.prefix().with(&[NEXT])
 }
 
 /// The key of the time up to which a schedule is done. It exists after the first message.
-pub fn last(topic: TopicId, name: &str) -> Vec<u8> {
+pub fn last(topic: TopicId, name: &str) -> Key {
     named(times(LAST, topic), name)
 }
 
 /// The prefixes of all keys that the schedules of a topic have.
-pub fn topic_prefixes(topic: TopicId) -> [Vec<u8>; 3] {
+pub fn topic_prefixes(topic: TopicId) -> [Key; 3] {
     [definitions(topic), times(NEXT, topic), times(LAST, topic)]
 }
 
@@ -54,14 +55,14 @@ pub fn split_time(key: &[u8]) -> Result<(TopicId, String), MalformedKey> {
     Ok((take_u32(&mut rest)?, take_name(&mut rest)?))
 }
 
-fn times(part: u8, topic: TopicId) -> Vec<u8> {
+fn times(part: u8, topic: TopicId) -> Key {
     let mut key = Kind::CronTime.prefix();
     key.push(part);
     key.extend_from_slice(&topic.to_be_bytes());
     key
 }
 
-fn named(mut key: Vec<u8>, name: &str) -> Vec<u8> {
+fn named(mut key: Key, name: &str) -> Key {
     put_bytes(&mut key, name.as_bytes());
     key
 }

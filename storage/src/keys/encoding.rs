@@ -14,6 +14,7 @@
 //! inverted. The tag of NULL is the smallest one for NULLS FIRST, and the largest one for NULLS
 //! LAST.
 
+use std::ops::DerefMut;
 use std::sync::Arc;
 
 use types::enum_type::EnumLabel;
@@ -22,6 +23,8 @@ use types::numeric::Numeric;
 use types::opaque::{OpaqueType, OpaqueValue};
 use types::schema::KeyOrder;
 use types::value::Value;
+
+use crate::Key;
 
 /// The bytes of a key are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,11 +67,37 @@ const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xff;
 const END: u8 = 0x01;
 
+/// A list to which encoded bytes are appended.
+pub trait Buffer: DerefMut<Target = [u8]> {
+    /// Appends bytes.
+    fn extend_from_slice(&mut self, bytes: &[u8]);
+
+    /// Appends a byte.
+    #[inline]
+    fn push(&mut self, byte: u8) {
+        self.extend_from_slice(&[byte]);
+    }
+}
+
+impl Buffer for Vec<u8> {
+    #[inline]
+    fn extend_from_slice(&mut self, bytes: &[u8]) {
+        Vec::extend_from_slice(self, bytes);
+    }
+}
+
+impl Buffer for Key {
+    #[inline]
+    fn extend_from_slice(&mut self, bytes: &[u8]) {
+        Key::extend_from_slice(self, bytes);
+    }
+}
+
 /// Appends a byte string.
-pub fn put_bytes(key: &mut Vec<u8>, bytes: &[u8]) {
-    for &byte in bytes {
-        key.push(byte);
-        if byte == ESCAPE {
+pub fn put_bytes(key: &mut impl Buffer, bytes: &[u8]) {
+    for part in bytes.split_inclusive(|byte| *byte == ESCAPE) {
+        key.extend_from_slice(part);
+        if part.ends_with(&[ESCAPE]) {
             key.push(ESCAPED_ZERO);
         }
     }
@@ -113,7 +142,7 @@ pub fn take_fixed<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Malformed
 }
 
 /// Appends a value.
-pub fn put_value(key: &mut Vec<u8>, value: &Value) {
+pub fn put_value(key: &mut impl Buffer, value: &Value) {
     match value {
         Value::Null => key.push(tag::NULL),
         Value::Boolean(false) => key.push(tag::FALSE),
@@ -153,8 +182,9 @@ pub fn put_value(key: &mut Vec<u8>, value: &Value) {
             key.push(tag::END);
         }
         Value::Numeric(v) => {
-            key.push(tag::NUMERIC);
-            v.put_key(key);
+            let mut bytes = Vec::new();
+            v.put_key(&mut bytes);
+            put_tagged(key, tag::NUMERIC, &bytes);
         }
         Value::Interval(v) => {
             let length = v.length() ^ i128::MIN;
@@ -168,7 +198,7 @@ pub fn put_value(key: &mut Vec<u8>, value: &Value) {
 }
 
 /// Appends a value, so that keys sort in `order`.
-pub fn put_ordered(key: &mut Vec<u8>, value: &Value, order: KeyOrder) {
+pub fn put_ordered(key: &mut impl Buffer, value: &Value, order: KeyOrder) {
     if value.is_null() {
         key.push(match order.nulls_first {
             true => tag::NULL,
@@ -248,12 +278,12 @@ fn take_elements(rest: &mut &[u8]) -> Result<Vec<Value>, MalformedKey> {
     }
 }
 
-fn put_tagged(key: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+fn put_tagged(key: &mut impl Buffer, tag: u8, bytes: &[u8]) {
     key.push(tag);
     key.extend_from_slice(bytes);
 }
 
-fn put_tagged_bytes(key: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+fn put_tagged_bytes(key: &mut impl Buffer, tag: u8, bytes: &[u8]) {
     key.push(tag);
     put_bytes(key, bytes);
 }

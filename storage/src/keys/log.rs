@@ -15,6 +15,7 @@ use types::ids::LogIndex;
 
 use super::RAFT_GROUP;
 use super::encoding::{MalformedKey, take_u64};
+use crate::Key;
 use crate::engine::KeyRange;
 
 const ENTRY: u8 = 1;
@@ -23,7 +24,7 @@ const COMMITTED: u8 = 3;
 const PURGED: u8 = 4;
 
 /// The key of a log entry.
-pub fn entry(index: LogIndex) -> Vec<u8> {
+pub fn entry(index: LogIndex) -> Key {
     let mut key = of_kind(ENTRY);
     key.extend_from_slice(&index.to_be_bytes());
     key
@@ -53,24 +54,24 @@ pub fn split_entry(key: &[u8]) -> Result<LogIndex, MalformedKey> {
 }
 
 /// The key of this node's last vote.
-pub fn vote() -> Vec<u8> {
+pub fn vote() -> Key {
     of_kind(VOTE)
 }
 
 /// The key of the id of the last entry that this node knew to be committed. Later entries may be
 /// committed too.
-pub fn committed() -> Vec<u8> {
+pub fn committed() -> Key {
     of_kind(COMMITTED)
 }
 
 /// The key of the id of the last purged entry.
-pub fn purged() -> Vec<u8> {
+pub fn purged() -> Key {
     of_kind(PURGED)
 }
 
-fn of_kind(kind: u8) -> Vec<u8> {
+fn of_kind(kind: u8) -> Key {
     let mut key = Vec::with_capacity(11);
     key.extend_from_slice(&RAFT_GROUP.to_be_bytes());
     key.push(kind);
-    key
+    key.into()
 }

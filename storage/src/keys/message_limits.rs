@@ -5,9 +5,10 @@ use types::ids::TopicId;
 use super::Kind;
 use super::encoding::{MalformedKey, put_bytes, take_name, take_u32};
 use super::topics::topic_prefix;
+use crate::Key;
 
 /// The key of a topic's limit for one user or, with `None`, for all others.
-pub fn limit(topic: TopicId, user: Option<&str>) -> Vec<u8> {
+pub fn limit(topic: TopicId, user: Option<&str>) -> Key {
     let mut key = topic_prefix(Kind::MessageLimit, topic);
     if let Some(user) = user {
         put_bytes(&mut key, user.as_bytes());
@@ -16,7 +17,7 @@ pub fn limit(topic: TopicId, user: Option<&str>) -> Vec<u8> {
 }
 
 /// The key of a user's recent messages in a topic.
-pub fn count(topic: TopicId, user: &str) -> Vec<u8> {
+pub fn count(topic: TopicId, user: &str) -> Key {
     let mut key = counts(topic);
     put_bytes(&mut key, user.as_bytes());
     key
@@ -24,12 +25,12 @@ pub fn count(topic: TopicId, user: &str) -> Vec<u8> {
 
 /// The prefix of all [`count`] keys of a topic. It is also the key of the place at which the search
 /// for outdated counts continues.
-pub fn counts(topic: TopicId) -> Vec<u8> {
+pub fn counts(topic: TopicId) -> Key {
     topic_prefix(Kind::MessageCount, topic)
 }
 
 /// The keys that a user can have for a topic with `Topic::has_user_limits`.
-pub fn of_user(topic: TopicId, user: &str) -> [Vec<u8>; 2] {
+pub fn of_user(topic: TopicId, user: &str) -> [Key; 2] {
     [limit(topic, Some(user)), count(topic, user)]
 }
 

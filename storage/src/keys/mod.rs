@@ -83,6 +83,8 @@
 //!
 //! The number of a kind never changes and is never reused. `tests/frozen_keys.rs` checks the bytes.
 
+use crate::Key;
+
 pub mod catalog;
 pub mod changes;
 pub mod children;
@@ -377,11 +379,10 @@ impl Kind {
     }
 
     /// The first bytes of all keys of the kind.
-    pub fn prefix(self) -> Vec<u8> {
-        let mut key = Vec::with_capacity(48);
-        key.extend_from_slice(&RAFT_GROUP.to_be_bytes());
-        key.push(self as u8);
-        key
+    #[inline]
+    pub fn prefix(self) -> Key {
+        let [high, low] = RAFT_GROUP.to_be_bytes();
+        Key::from([high, low, self as u8])
     }
 }
 

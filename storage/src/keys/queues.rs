@@ -8,6 +8,7 @@ use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId};
 use super::Kind;
 use super::encoding::{MalformedKey, take_name, take_u32, take_u64};
 use super::topics::{group_partition_prefix, group_prefix, topic_prefix};
+use crate::Key;
 
 /// The records in the index of a group's partition. The numbers must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub enum Part {
 }
 
 /// The key of a group's options.
-pub fn options(topic: TopicId, group: &str) -> Vec<u8> {
+pub fn options(topic: TopicId, group: &str) -> Key {
     group_prefix(Kind::Queue, topic, group)
 }
 
@@ -43,25 +44,25 @@ pub fn split_options(key: &[u8]) -> Result<(TopicId, String), MalformedKey> {
 }
 
 /// The prefix of the keys of one part of an index.
-pub fn part_prefix(topic: TopicId, group: &str, partition: PartitionId, part: Part) -> Vec<u8> {
+pub fn part_prefix(topic: TopicId, group: &str, partition: PartitionId, part: Part) -> Key {
     let mut key = group_partition_prefix(Kind::QueueIndex, topic, group, partition);
     key.push(part as u8);
     key
 }
 
 /// The prefix of a group's loads. They count over all partitions, so their keys name none of them.
-pub fn loads_prefix(topic: TopicId, group: &str) -> Vec<u8> {
+pub fn loads_prefix(topic: TopicId, group: &str) -> Key {
     part_prefix(topic, group, PartitionId::MAX, Part::Load)
 }
 
 /// The prefix of the rounds of a group's users or tenants, which hold for all partitions.
-pub fn rounds_prefix(topic: TopicId, group: &str) -> Vec<u8> {
+pub fn rounds_prefix(topic: TopicId, group: &str) -> Key {
     part_prefix(topic, group, PartitionId::MAX, Part::Round)
 }
 
 /// The key with this number after a prefix, such as a [`part_prefix`].
-pub fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
-    [prefix, &number.to_be_bytes()].concat()
+pub fn numbered(prefix: &[u8], number: u64) -> Key {
+    Key::from(prefix).with(&number.to_be_bytes())
 }
 
 /// The key that marks the end of a message's delay. [`super::topics::split_deadline`] splits it.
@@ -71,19 +72,19 @@ pub fn delay(
     partition: PartitionId,
     at: LeaseTimeMs,
     offset: Offset,
-) -> Vec<u8> {
+) -> Key {
     let prefix = part_prefix(topic, group, partition, Part::Delay);
     numbered(&numbered(&prefix, at), offset)
 }
 
 /// The key of a group's copy of a message that its topic may no longer have.
-pub fn job_copy(topic: TopicId, group: &str, partition: PartitionId, offset: Offset) -> Vec<u8> {
+pub fn job_copy(topic: TopicId, group: &str, partition: PartitionId, offset: Offset) -> Key {
     let prefix = group_partition_prefix(Kind::JobCopy, topic, group, partition);
     numbered(&prefix, offset)
 }
 
 /// The key that marks a message of a dead-letter topic as not yet returned.
-pub fn dead_letter(topic: TopicId, partition: PartitionId, offset: Offset) -> Vec<u8> {
+pub fn dead_letter(topic: TopicId, partition: PartitionId, offset: Offset) -> Key {
     let mut key = topic_prefix(Kind::DeadLetter, topic);
     key.extend_from_slice(&partition.to_be_bytes());
     numbered(&key, offset)
@@ -104,8 +105,8 @@ pub enum Beside {
 }
 
 /// The key or the prefix of such a record.
-pub fn beside(mark: &[u8], part: Beside) -> Vec<u8> {
-    [mark, &[part as u8]].concat()
+pub fn beside(mark: &[u8], part: Beside) -> Key {
+    Key::from(mark).with(&[part as u8])
 }
 
 /// Splits a key of that kind into its [`dead_letter`] key and the rest, which is empty for a mark.
@@ -126,12 +127,12 @@ pub fn split_dead_letter(key: &[u8]) -> Result<(PartitionId, Offset), MalformedK
 const OF_GROUPS: [Kind; 3] = [Kind::Queue, Kind::QueueIndex, Kind::JobCopy];
 
 /// The prefixes of a group's keys in this file.
-pub fn group_prefixes(topic: TopicId, group: &str) -> [Vec<u8>; 3] {
+pub fn group_prefixes(topic: TopicId, group: &str) -> [Key; 3] {
     OF_GROUPS.map(|kind| group_prefix(kind, topic, group))
 }
 
 /// The prefixes of a topic's keys in this file.
-pub fn topic_prefixes(topic: TopicId) -> impl Iterator<Item = Vec<u8>> {
+pub fn topic_prefixes(topic: TopicId) -> impl Iterator<Item = Key> {
     let kinds = OF_GROUPS.into_iter().chain([Kind::DeadLetter]);
     kinds.map(move |kind| topic_prefix(kind, topic))
 }

@@ -8,13 +8,14 @@ use super::Kind;
 use super::encoding::{
     MalformedKey, put_bytes, put_ordered, put_value, take_fixed, take_name, take_u32,
 };
+use crate::Key;
 
 /// The key of a row. `owner` is the user in USER and STREAM tables, and none in SHARED tables.
 pub fn row<'a>(
     table: TableId,
     owner: Option<&str>,
     primary_key: impl IntoIterator<Item = &'a Value>,
-) -> Vec<u8> {
+) -> Key {
     let mut key = owner_prefix(table, owner);
     for value in primary_key {
         put_value(&mut key, value);
@@ -23,14 +24,14 @@ pub fn row<'a>(
 }
 
 /// The prefix of the keys of all rows of a table.
-pub fn table_prefix(table: TableId) -> Vec<u8> {
+pub fn table_prefix(table: TableId) -> Key {
     let mut key = Kind::Row.prefix();
     key.extend_from_slice(&table.to_be_bytes());
     key
 }
 
 /// The prefix of the keys of all rows of one owner, or of all rows of a SHARED table.
-pub fn owner_prefix(table: TableId, owner: Option<&str>) -> Vec<u8> {
+pub fn owner_prefix(table: TableId, owner: Option<&str>) -> Key {
     let mut key = table_prefix(table);
     put_owner(&mut key, owner);
     key
@@ -47,7 +48,7 @@ pub fn split_row(key: &[u8]) -> Result<(TableId, Option<String>, &[u8]), Malform
 }
 
 /// Returns the key of the row that an index entry refers to. `value` lacks its version.
-pub fn row_of_entry(table: &Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, MalformedKey> {
+pub fn row_of_entry(table: &Table, key: &[u8], value: &[u8]) -> Result<Key, MalformedKey> {
     // The raft group, the kind, the table and the index come first.
     let prefix = match take_owner(&mut key.get(11..).ok_or(MalformedKey)?)? {
         // An index over all owners has the owner in the value.
@@ -58,7 +59,7 @@ pub fn row_of_entry(table: &Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, 
         Some(Kind::Search | Kind::Pending) => split_search_entry(key, value)?.1,
         _ => value,
     };
-    Ok([prefix.as_slice(), primary_key].concat())
+    Ok(prefix.with(primary_key))
 }
 
 /// Splits the key of a [`Kind::Search`] or [`Kind::Pending`] record before the primary key, whose
@@ -111,7 +112,7 @@ pub fn index_entry<'a>(
     owner: Option<&str>,
     values: impl IntoIterator<Item = &'a Value>,
     encoded_primary_key: &[u8],
-) -> Vec<u8> {
+) -> Key {
     let values = values.into_iter().map(|value| (value, KeyOrder::default()));
     ordered_index_entry(table, index, unique, owner, values, encoded_primary_key)
 }
@@ -128,7 +129,7 @@ pub fn ordered_index_entry<'a>(
     owner: Option<&str>,
     values: impl IntoIterator<Item = (&'a Value, KeyOrder)>,
     encoded_primary_key: &[u8],
-) -> Vec<u8> {
+) -> Key {
     let kind = if unique {
         Kind::UniqueIndex
     } else {
@@ -147,19 +148,14 @@ pub fn ordered_index_entry<'a>(
 }
 
 /// The prefix of the keys of an index. For `kind`, see [`index_kind`].
-pub fn index_prefix(kind: Kind, table: TableId, index: IndexId) -> Vec<u8> {
+pub fn index_prefix(kind: Kind, table: TableId, index: IndexId) -> Key {
     let mut key = index_table_prefix(kind, table);
     key.extend_from_slice(&index.to_be_bytes());
     key
 }
 
 /// The prefix of the keys of an index for the rows of one owner. For `kind`, see [`index_kind`].
-pub fn index_owner_prefix(
-    kind: Kind,
-    table: TableId,
-    index: IndexId,
-    owner: Option<&str>,
-) -> Vec<u8> {
+pub fn index_owner_prefix(kind: Kind, table: TableId, index: IndexId, owner: Option<&str>) -> Key {
     let mut key = index_prefix(kind, table, index);
     put_owner(&mut key, owner);
     key
@@ -167,7 +163,7 @@ pub fn index_owner_prefix(
 
 /// The prefix of the keys of all indexes of a table. `kind` is [`Kind::Index`] or
 /// [`Kind::UniqueIndex`].
-pub fn index_table_prefix(kind: Kind, table: TableId) -> Vec<u8> {
+pub fn index_table_prefix(kind: Kind, table: TableId) -> Key {
     let mut key = kind.prefix();
     key.extend_from_slice(&table.to_be_bytes());
     key
@@ -175,7 +171,7 @@ pub fn index_table_prefix(kind: Kind, table: TableId) -> Vec<u8> {
 
 /// The key of the time at which a row was last written. `row` is the part of the row's key after
 /// [`table_prefix`].
-pub fn row_time(table: TableId, written_at: WallTimeUs, row: &[u8]) -> Vec<u8> {
+pub fn row_time(table: TableId, written_at: WallTimeUs, row: &[u8]) -> Key {
     let mut key = row_time_prefix(table);
     key.extend_from_slice(&(written_at ^ WallTimeUs::MIN).to_be_bytes());
     key.extend_from_slice(row);
@@ -184,12 +180,12 @@ pub fn row_time(table: TableId, written_at: WallTimeUs, row: &[u8]) -> Vec<u8> {
 
 /// The key that exists while a table may have times without a row. It has the form of the table's
 /// first [`row_time`], so earlier releases remove it like the time of a deleted row.
-pub fn left_times_mark(table: TableId) -> Vec<u8> {
+pub fn left_times_mark(table: TableId) -> Key {
     row_time(table, WallTimeUs::MIN, &[])
 }
 
 /// The prefix of all [`row_time`] keys of a table. These keys are sorted by time.
-pub fn row_time_prefix(table: TableId) -> Vec<u8> {
+pub fn row_time_prefix(table: TableId) -> Key {
     let mut key = Kind::RowTime.prefix();
     key.extend_from_slice(&table.to_be_bytes());
     key
@@ -206,7 +202,7 @@ pub fn split_row_time(key: &[u8]) -> Result<(WallTimeUs, &[u8]), MalformedKey> {
     Ok((written_at, rest))
 }
 
-pub(super) fn put_owner(key: &mut Vec<u8>, owner: Option<&str>) {
+pub(super) fn put_owner(key: &mut Key, owner: Option<&str>) {
     match owner {
         None => key.push(0),
         Some(name) => {

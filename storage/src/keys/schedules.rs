@@ -15,6 +15,7 @@ use types::ids::{TableId, TopicId, Version, WallTimeUs};
 
 use super::Kind;
 use super::encoding::MalformedKey;
+use crate::Key;
 
 const PENDING: u8 = 0;
 const DUE: u8 = 1;
@@ -27,7 +28,7 @@ const SIGN: u64 = 1 << 63;
 
 /// The key of the sources that a transaction has dropped, as JSON. The transaction deletes it
 /// before it commits. No table or topic has the id 0.
-pub fn dropped_sources() -> Vec<u8> {
+pub fn dropped_sources() -> Key {
     ScheduleKeys { table: 0, topic: 0 }.prefix(DROPPED)
 }
 
@@ -49,7 +50,7 @@ pub struct ScheduleKeys {
 }
 
 impl ScheduleKeys {
-    fn prefix(self, part: u8) -> Vec<u8> {
+    fn prefix(self, part: u8) -> Key {
         let mut key = Kind::Schedule.prefix();
         key.extend_from_slice(&self.table.to_be_bytes());
         key.extend_from_slice(&self.topic.to_be_bytes());
@@ -58,8 +59,8 @@ impl ScheduleKeys {
     }
 
     /// The key of a row's scheduled message. With an empty `row`, the prefix of all of them.
-    pub fn pending(self, row: &[u8]) -> Vec<u8> {
-        [&self.prefix(PENDING), row].concat()
+    pub fn pending(self, row: &[u8]) -> Key {
+        self.prefix(PENDING).with(row)
     }
 
     /// Splits a [`ScheduleKeys::pending`] key or prefix. Returns `None` for all other keys.
@@ -84,21 +85,21 @@ impl ScheduleKeys {
     }
 
     /// Returns the [`ScheduleKeys::due`] key of a stored [`ScheduleKeys::pending`] pair.
-    pub fn due_of(pending: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+    pub fn due_of(pending: &[u8], stored: &[u8]) -> Option<Key> {
         let (keys, row) = ScheduleKeys::split_pending(pending)?;
         let time = Version::split(stored)?.1.first_chunk()?;
         Some(keys.due(WallTimeUs::from_be_bytes(*time), row))
     }
 
     /// The prefix of all [`ScheduleKeys::due`] keys.
-    pub fn due_prefix(self) -> Vec<u8> {
+    pub fn due_prefix(self) -> Key {
         self.prefix(DUE)
     }
 
     /// The key of a row's scheduled message in the index by time.
-    pub fn due(self, at: WallTimeUs, row: &[u8]) -> Vec<u8> {
+    pub fn due(self, at: WallTimeUs, row: &[u8]) -> Key {
         let time = (at.cast_unsigned() ^ SIGN).to_be_bytes();
-        [&self.due_prefix(), &time[..], row].concat()
+        self.due_prefix().with(&time).with(row)
     }
 
     /// Returns the time and the row in a [`ScheduleKeys::due`] key.
@@ -111,18 +112,18 @@ impl ScheduleKeys {
     }
 
     /// The key of a row's last writer. With an empty `row`, the prefix of all of them.
-    pub fn writer(self, row: &[u8]) -> Vec<u8> {
-        [&self.prefix(WRITER), row].concat()
+    pub fn writer(self, row: &[u8]) -> Key {
+        self.prefix(WRITER).with(row)
     }
 
     /// The key that marks a row as sent. With an empty `row`, the prefix of all of them.
-    pub fn sent(self, row: &[u8]) -> Vec<u8> {
-        [&self.prefix(SENT), row].concat()
+    pub fn sent(self, row: &[u8]) -> Key {
+        self.prefix(SENT).with(row)
     }
 
     /// The key that marks a row as changed since DROP SOURCE. With an empty `row`, the prefix of
     /// all of them.
-    pub fn changed(self, row: &[u8]) -> Vec<u8> {
-        [&self.prefix(CHANGED), row].concat()
+    pub fn changed(self, row: &[u8]) -> Key {
+        self.prefix(CHANGED).with(row)
     }
 }

@@ -4,44 +4,45 @@ use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
 use super::Kind;
 use super::encoding::{MalformedKey, put_bytes, take_name, take_u32, take_u64};
+use crate::Key;
 
 /// The key of a message.
-pub fn message(topic: TopicId, partition: PartitionId, offset: Offset) -> Vec<u8> {
+pub fn message(topic: TopicId, partition: PartitionId, offset: Offset) -> Key {
     let mut key = partition_prefix(topic, partition);
     key.extend_from_slice(&offset.to_be_bytes());
     key
 }
 
 /// The prefix of the keys of all messages of a topic.
-pub fn messages_prefix(topic: TopicId) -> Vec<u8> {
+pub fn messages_prefix(topic: TopicId) -> Key {
     let mut key = Kind::Message.prefix();
     key.extend_from_slice(&topic.to_be_bytes());
     key
 }
 
 /// The prefix of the keys of all messages of a partition.
-pub fn partition_prefix(topic: TopicId, partition: PartitionId) -> Vec<u8> {
+pub fn partition_prefix(topic: TopicId, partition: PartitionId) -> Key {
     let mut key = messages_prefix(topic);
     key.extend_from_slice(&partition.to_be_bytes());
     key
 }
 
 /// The key of a partition's first and next offset.
-pub fn tail(topic: TopicId, partition: PartitionId) -> Vec<u8> {
+pub fn tail(topic: TopicId, partition: PartitionId) -> Key {
     let mut key = tails_prefix(topic);
     key.extend_from_slice(&partition.to_be_bytes());
     key
 }
 
 /// The prefix of all [`tail`] keys of a topic.
-pub fn tails_prefix(topic: TopicId) -> Vec<u8> {
+pub fn tails_prefix(topic: TopicId) -> Key {
     let mut key = Kind::Tail.prefix();
     key.extend_from_slice(&topic.to_be_bytes());
     key
 }
 
 /// The prefix of all keys of one `kind` that belong to the groups of a topic.
-pub fn topic_prefix(kind: Kind, topic: TopicId) -> Vec<u8> {
+pub fn topic_prefix(kind: Kind, topic: TopicId) -> Key {
     let mut key = kind.prefix();
     key.extend_from_slice(&topic.to_be_bytes());
     key
@@ -49,7 +50,7 @@ pub fn topic_prefix(kind: Kind, topic: TopicId) -> Vec<u8> {
 
 /// The prefixes of all keys that have to be deleted when a topic is dropped, except its record and
 /// its name.
-pub fn all_prefixes(topic: TopicId) -> [Vec<u8>; 8] {
+pub fn all_prefixes(topic: TopicId) -> [Key; 8] {
     [
         messages_prefix(topic),
         tails_prefix(topic),
@@ -63,14 +64,14 @@ pub fn all_prefixes(topic: TopicId) -> [Vec<u8>; 8] {
 }
 
 /// The prefix of all keys of one `kind` that belong to a group.
-pub fn group_prefix(kind: Kind, topic: TopicId, group: &str) -> Vec<u8> {
+pub fn group_prefix(kind: Kind, topic: TopicId, group: &str) -> Key {
     let mut key = topic_prefix(kind, topic);
     put_bytes(&mut key, group.as_bytes());
     key
 }
 
 /// The prefixes of all keys that have to be deleted when a group is dropped.
-pub fn group_prefixes(topic: TopicId, group: &str) -> [Vec<u8>; 6] {
+pub fn group_prefixes(topic: TopicId, group: &str) -> [Key; 6] {
     [
         Kind::Group,
         Kind::Cursor,
@@ -88,14 +89,14 @@ pub fn group_partition_prefix(
     topic: TopicId,
     group: &str,
     partition: PartitionId,
-) -> Vec<u8> {
+) -> Key {
     let mut key = group_prefix(kind, topic, group);
     key.extend_from_slice(&partition.to_be_bytes());
     key
 }
 
 /// The key of a consumer group.
-pub fn group(topic: TopicId, group: &str) -> Vec<u8> {
+pub fn group(topic: TopicId, group: &str) -> Key {
     group_prefix(Kind::Group, topic, group)
 }
 
@@ -108,7 +109,7 @@ pub fn split_group(key: &[u8]) -> Result<(TopicId, String), MalformedKey> {
 }
 
 /// The key of a group's position in a partition.
-pub fn cursor(topic: TopicId, group: &str, partition: PartitionId) -> Vec<u8> {
+pub fn cursor(topic: TopicId, group: &str, partition: PartitionId) -> Key {
     group_partition_prefix(Kind::Cursor, topic, group, partition)
 }
 
@@ -125,7 +126,7 @@ pub fn split_cursor(key: &[u8]) -> Result<(TopicId, String, PartitionId), Malfor
 }
 
 /// The key of a group's segment in a partition. `start` is the first offset of the segment.
-pub fn segment(topic: TopicId, group: &str, partition: PartitionId, start: Offset) -> Vec<u8> {
+pub fn segment(topic: TopicId, group: &str, partition: PartitionId, start: Offset) -> Key {
     let mut key = group_partition_prefix(Kind::Segment, topic, group, partition);
     key.extend_from_slice(&start.to_be_bytes());
     key
@@ -142,7 +143,7 @@ pub fn split_segment(key: &[u8]) -> Result<Offset, MalformedKey> {
 }
 
 /// The key of a lease.
-pub fn lease(topic: TopicId, group: &str, lease_id: &str) -> Vec<u8> {
+pub fn lease(topic: TopicId, group: &str, lease_id: &str) -> Key {
     let mut key = group_prefix(Kind::Lease, topic, group);
     put_bytes(&mut key, lease_id.as_bytes());
     key
@@ -155,7 +156,7 @@ pub fn deadline(
     partition: PartitionId,
     at: LeaseTimeMs,
     start: Offset,
-) -> Vec<u8> {
+) -> Key {
     let mut key = group_partition_prefix(Kind::Deadline, topic, group, partition);
     key.extend_from_slice(&at.to_be_bytes());
     key.extend_from_slice(&start.to_be_bytes());
@@ -173,7 +174,7 @@ pub fn split_deadline(key: &[u8]) -> Result<(LeaseTimeMs, Offset), MalformedKey>
 }
 
 /// The key that marks the time at which the record of a fully acknowledged lease is removed.
-pub fn lease_end(topic: TopicId, group: &str, at: LeaseTimeMs, lease_id: &str) -> Vec<u8> {
+pub fn lease_end(topic: TopicId, group: &str, at: LeaseTimeMs, lease_id: &str) -> Key {
     let mut key = group_prefix(Kind::LeaseEnd, topic, group);
     key.extend_from_slice(&at.to_be_bytes());
     put_bytes(&mut key, lease_id.as_bytes());
@@ -219,14 +220,14 @@ pub fn affected_consumers(key: &[u8]) -> Option<TopicScope> {
 }
 
 /// The key of the stored response to the request with an idempotency key.
-pub fn idempotency(actor: &str, key: &str, ordinal: u32) -> Vec<u8> {
+pub fn idempotency(actor: &str, key: &str, ordinal: u32) -> Key {
     let mut bytes = Kind::Idempotency.prefix();
     put_scope(&mut bytes, actor, key, ordinal);
     bytes
 }
 
 /// The key in the index of idempotency keys by age. Times before 1970 count as 1970.
-pub fn idempotency_age(at: WallTimeUs, actor: &str, key: &str, ordinal: u32) -> Vec<u8> {
+pub fn idempotency_age(at: WallTimeUs, actor: &str, key: &str, ordinal: u32) -> Key {
     let mut bytes = Kind::IdempotencyAge.prefix();
     bytes.extend_from_slice(&at.max(0).to_be_bytes());
     put_scope(&mut bytes, actor, key, ordinal);
@@ -234,7 +235,7 @@ pub fn idempotency_age(at: WallTimeUs, actor: &str, key: &str, ordinal: u32) -> 
 }
 
 /// Returns the time in an [`idempotency_age`] key, and the matching [`idempotency`] key.
-pub fn split_idempotency_age(key: &[u8]) -> Result<(WallTimeUs, Vec<u8>), MalformedKey> {
+pub fn split_idempotency_age(key: &[u8]) -> Result<(WallTimeUs, Key), MalformedKey> {
     let rest = key
         .strip_prefix(Kind::IdempotencyAge.prefix().as_slice())
         .ok_or(MalformedKey)?;
@@ -244,7 +245,7 @@ pub fn split_idempotency_age(key: &[u8]) -> Result<(WallTimeUs, Vec<u8>), Malfor
     Ok((i64::from_be_bytes(*at), answer))
 }
 
-fn put_scope(bytes: &mut Vec<u8>, actor: &str, key: &str, ordinal: u32) {
+fn put_scope(bytes: &mut Key, actor: &str, key: &str, ordinal: u32) {
     put_bytes(bytes, actor.as_bytes());
     put_bytes(bytes, key.as_bytes());
     bytes.extend_from_slice(&ordinal.to_be_bytes());

@@ -23,7 +23,7 @@ pub(super) fn write(map: &Map, dir: &Path) -> Result<()> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&(map.len() as u64).to_be_bytes());
     let all = KeyRange {
-        start: Vec::new(),
+        start: Vec::new().into(),
         end: None,
     };
     for (key, value) in map.range(&all, Direction::Forward) {

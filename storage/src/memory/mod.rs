@@ -4,10 +4,13 @@
 mod checkpoint;
 pub(crate) mod map;
 
+use std::borrow::Cow;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use self::map::Map;
+use crate::Visitor;
 use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Read, Scan, Snapshot};
 use crate::error::{Error, Result};
 
@@ -136,8 +139,15 @@ fn apply(map: &mut Map, op: &Op) -> Result<()> {
 }
 
 impl Read for Map {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        Ok(Map::get(self, key).map(<[u8]>::to_vec))
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
+        Ok(Map::get(self, key).map(Cow::Borrowed))
+    }
+
+    fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
+        let _: ControlFlow<()> = self
+            .range(range, direction)
+            .try_for_each(|(key, value)| visitor(key, value));
+        Ok(())
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

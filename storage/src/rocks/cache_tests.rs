@@ -15,13 +15,8 @@ fn key(number: usize) -> Vec<u8> {
 /// one. Also returns the keys that are left.
 fn state(dir: &tempfile::TempDir, rows: usize) -> (RocksEngine, Vec<Vec<u8>>) {
     let state = RocksEngine::open_state_with(dir.path(), CACHE_BYTES).unwrap();
-    let puts = (0..rows).map(|number| Op::Put {
-        key: key(number),
-        value: vec![7; VALUE_BYTES],
-    });
-    let deletes = (0..rows)
-        .step_by(3)
-        .map(|number| Op::Delete { key: key(number) });
+    let puts = (0..rows).map(|number| Op::put(key(number), vec![7; VALUE_BYTES]));
+    let deletes = (0..rows).step_by(3).map(|number| Op::delete(key(number)));
     for ops in [Vec::from_iter(puts), Vec::from_iter(deletes)] {
         state.write(&ops, Durability::Flushed).unwrap();
         state.flush().unwrap();

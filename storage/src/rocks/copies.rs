@@ -155,10 +155,7 @@ mod tests {
     use crate::keys::topics;
 
     fn put(offset: u64) -> Op {
-        Op::Put {
-            key: topics::segment(1, "g", 0, offset),
-            value: Vec::new(),
-        }
+        Op::put(topics::segment(1, "g", 0, offset), Vec::new())
     }
 
     fn len(keys: &KeysCopy) -> Option<usize> {
@@ -183,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_copy_that_exceeds_its_limit_is_dropped() {
-        let pair = |offset| Ok((topics::segment(1, "g", 0, offset), Vec::new()));
+        let pair = |offset| Ok((topics::segment(1, "g", 0, offset).into(), Vec::new()));
         let max_bytes = 3 * pair_bytes();
         assert_eq!(
             len(&KeysCopy::load(Kind::is_churned, (0..4).map(pair), max_bytes).unwrap()),

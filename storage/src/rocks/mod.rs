@@ -198,7 +198,14 @@ impl Database {
                 });
             }
         }
-        let mut batch = WriteBatch::default();
+        let size = |op: &Op| match op {
+            Op::Put { key, value } => key.len() + value.len(),
+            Op::Delete { key } => key.len(),
+            Op::DeleteRange { .. } => 0,
+        };
+        // RocksDB adds a header to the batch, and a tag, a family and lengths to each change.
+        let bytes = ops.iter().map(|op| size(op) + 8).sum::<usize>() + 12;
+        let mut batch = WriteBatch::with_capacity_bytes(bytes);
         for op in ops {
             match op {
                 Op::Put { key, value } => batch.put_cf(self.family_of(key)?, key, value),

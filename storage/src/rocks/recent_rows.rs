@@ -1,5 +1,7 @@
 //! Keeps the rows that were looked up last. RocksDB needs microseconds to find a row, even in its
-//! cache of blocks, and its own cache of rows does not work with range deletes.
+//! cache of blocks, and its own cache of rows does not work with range deletes. It also keeps
+//! that a key is absent, because apply repeats the lookup of each new row. Keys of
+//! [`Kind::Counter`], among which every request looks for a logout, have shards of their own.
 //!
 //! Writes are numbered, and a snapshot knows the number of its last one. A slot remembers the last
 //! write to any of its keys. Only snapshots that contain this write use the slot, so all of them
@@ -13,15 +15,18 @@ use xxhash_rust::xxh64::xxh64;
 use crate::engine::Op;
 use crate::error::Result;
 use crate::keys::Kind;
-use crate::limits::RECENT_ROW_MAX_BYTES;
+use crate::limits::{RECENT_COUNTERS_MAX_BYTES, RECENT_ROW_MAX_BYTES};
 
 /// Number of parts with a lock of their own.
 const SHARDS: usize = 8;
 /// A shard has a slot for this many bytes of rows.
 const BYTES_PER_SLOT: usize = 128;
 
+type Shards = [Mutex<Shard>; SHARDS];
+
 pub(super) struct RecentRows {
-    shards: [Mutex<Shard>; SHARDS],
+    rows: Shards,
+    counters: Shards,
     /// The number of the last write.
     writes: AtomicU64,
 }
@@ -34,7 +39,7 @@ struct Shard {
     ring_bytes: u64,
     /// The position of the next key. Positions keep growing when the ring begins again.
     end: u64,
-    /// The number of the last write that has deleted a range of rows.
+    /// The number of the last write that has deleted a range of its kind.
     cleared: u64,
 }
 
@@ -43,24 +48,30 @@ struct Slot {
     /// The number of the last write to one of its keys.
     written: u64,
     start: u64,
-    /// 0 if the slot has no row.
+    /// 0 if the slot has no key.
     key_bytes: u16,
-    value_bytes: u16,
+    /// None if the key is absent.
+    value_bytes: Option<u16>,
 }
 
 impl RecentRows {
     /// Creates a cache for this many bytes of keys and values.
     pub(super) fn new(bytes: usize) -> RecentRows {
-        let ring_bytes = (bytes / SHARDS).max(RECENT_ROW_MAX_BYTES);
-        let shard = |_| Shard {
-            slots: vec![Slot::default(); ring_bytes / BYTES_PER_SLOT],
-            ring: Vec::with_capacity(ring_bytes),
-            ring_bytes: ring_bytes as u64,
-            end: 0,
-            cleared: 0,
+        let shards = |bytes: usize| {
+            let ring_bytes = (bytes / SHARDS).max(RECENT_ROW_MAX_BYTES);
+            std::array::from_fn(|_| {
+                Mutex::new(Shard {
+                    slots: vec![Slot::default(); ring_bytes / BYTES_PER_SLOT],
+                    ring: Vec::with_capacity(ring_bytes),
+                    ring_bytes: ring_bytes as u64,
+                    end: 0,
+                    cleared: 0,
+                })
+            })
         };
         RecentRows {
-            shards: std::array::from_fn(|at| Mutex::new(shard(at))),
+            rows: shards(bytes),
+            counters: shards(bytes.min(RECENT_COUNTERS_MAX_BYTES)),
             writes: AtomicU64::new(0),
         }
     }
@@ -75,15 +86,17 @@ impl RecentRows {
         let write = self.writes.fetch_add(1, Ordering::Relaxed) + 1;
         for op in ops {
             match op {
-                Op::Put { key, .. } | Op::Delete { key } if is_row(key) => {
-                    let (mut shard, at) = self.place(key);
+                Op::Put { key, .. } | Op::Delete { key }
+                    if let Some(shards) = self.shards_of(key) =>
+                {
+                    let (mut shard, at) = place(shards, key);
                     shard.slots[at] = Slot {
                         written: write,
                         ..Slot::default()
                     };
                 }
-                Op::DeleteRange { range } if is_row(&range.start) => {
-                    for mut shard in self.shards.iter().map(lock) {
+                Op::DeleteRange { range } if let Some(shards) = self.shards_of(&range.start) => {
+                    for mut shard in shards.iter().map(lock) {
                         shard.cleared = write;
                         // Skip a round, as if all rows had been overwritten.
                         shard.end += shard.ring_bytes;
@@ -102,46 +115,51 @@ impl RecentRows {
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Vec<u8>>>,
     ) -> Result<Option<Vec<u8>>> {
-        if !is_row(key) {
+        let Some(shards) = self.shards_of(key) else {
             return read();
-        }
+        };
         let usable = || {
-            let (shard, at) = self.place(key);
+            let (shard, at) = place(shards, key);
             (shard.slots[at].written.max(shard.cleared) <= last_write).then_some((shard, at))
         };
-        if let Some(value) = usable().and_then(|(shard, at)| shard.value(at, key)) {
-            return Ok(Some(value));
+        if let Some((shard, at)) = usable()
+            && let Some(value) = shard.value(at, key)
+        {
+            return Ok(value.map(<[u8]>::to_vec));
         }
         let found = read()?;
-        if let Some(value) = &found
-            && key.len() + value.len() <= RECENT_ROW_MAX_BYTES
+        if key.len() + found.as_ref().map_or(0, Vec::len) <= RECENT_ROW_MAX_BYTES
             && let Some((mut shard, at)) = usable()
         {
-            shard.add(at, key, value);
+            shard.add(at, key, found.as_deref());
         }
         Ok(found)
     }
 
-    /// Returns the shard of a key, and the position of its slot there.
-    fn place(&self, key: &[u8]) -> (MutexGuard<'_, Shard>, usize) {
-        let hash = xxh64(key, 0) as usize;
-        let shard = lock(&self.shards[hash % SHARDS]);
-        let at = hash / SHARDS % shard.slots.len();
-        (shard, at)
+    /// Returns the shards for a key, if its kind is kept.
+    fn shards_of(&self, key: &[u8]) -> Option<&Shards> {
+        match Kind::of(key)? {
+            Kind::Row => Some(&self.rows),
+            Kind::Counter => Some(&self.counters),
+            _ => None,
+        }
     }
 }
 
 impl Shard {
-    fn value(&self, at: usize, key: &[u8]) -> Option<Vec<u8>> {
+    /// Returns the result of a lookup of the key, if the slot has it.
+    fn value(&self, at: usize, key: &[u8]) -> Option<Option<&[u8]>> {
         let slot = self.slots[at];
         if usize::from(slot.key_bytes) != key.len() || slot.start + self.ring_bytes < self.end {
             return None;
         }
         let stored = &self.ring[(slot.start % self.ring_bytes) as usize..];
-        Some(stored.strip_prefix(key)?[..usize::from(slot.value_bytes)].to_vec())
+        let rest = stored.strip_prefix(key)?;
+        Some(slot.value_bytes.map(|bytes| &rest[..usize::from(bytes)]))
     }
 
-    fn add(&mut self, at: usize, key: &[u8], value: &[u8]) {
+    fn add(&mut self, at: usize, key: &[u8], found: Option<&[u8]>) {
+        let value = found.unwrap_or_default();
         let bytes = key.len() + value.len();
         if self.end % self.ring_bytes + bytes as u64 > self.ring_bytes {
             self.end = self.end.next_multiple_of(self.ring_bytes);
@@ -153,15 +171,19 @@ impl Shard {
         self.slots[at] = Slot {
             start: self.end,
             key_bytes: key.len() as u16,
-            value_bytes: value.len() as u16,
+            value_bytes: found.map(|value| value.len() as u16),
             ..self.slots[at]
         };
         self.end += bytes as u64;
     }
 }
 
-fn is_row(key: &[u8]) -> bool {
-    Kind::of(key) == Some(Kind::Row)
+/// Returns the shard of a key, and the position of its slot there.
+fn place<'s>(shards: &'s Shards, key: &[u8]) -> (MutexGuard<'s, Shard>, usize) {
+    let hash = xxh64(key, 0) as usize;
+    let shard = lock(&shards[hash % SHARDS]);
+    let at = hash / SHARDS % shard.slots.len();
+    (shard, at)
 }
 
 fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
@@ -176,25 +198,32 @@ mod tests {
     use crate::engine::{Durability, Engine, KeyRange};
     use crate::rocks::RocksEngine;
 
-    fn row(number: u64) -> Vec<u8> {
-        [&Kind::Row.prefix()[..], &number.to_be_bytes()].concat()
+    fn key_of(kind: Kind, number: u64) -> Vec<u8> {
+        [&kind.prefix()[..], &number.to_be_bytes()].concat()
     }
 
     #[test]
-    fn a_row_is_read_once_for_each_write() {
-        let rows = RecentRows::new(0);
-        let is_read = |last_write| {
-            let mut is_read = false;
-            let read = || {
-                is_read = true;
-                Ok(Some(vec![7]))
+    fn a_key_is_read_once_for_each_write() {
+        for (kind, value) in [
+            (Kind::Row, Some(vec![7])),
+            (Kind::Row, None),
+            (Kind::Counter, Some(Vec::new())),
+            (Kind::Counter, None),
+        ] {
+            let (rows, key) = (RecentRows::new(0), key_of(kind, 1));
+            let is_read = |last_write| {
+                let mut is_read = false;
+                let read = || {
+                    is_read = true;
+                    Ok(value.clone())
+                };
+                assert_eq!(rows.get(last_write, &key, read).unwrap(), value);
+                is_read
             };
-            assert_eq!(rows.get(last_write, &row(1), read).unwrap(), Some(vec![7]));
-            is_read
-        };
-        assert_eq!([0, 0].map(is_read), [true, false]);
-        rows.forget(&[Op::Delete { key: row(1) }]);
-        assert_eq!([0, 1, 1, 0].map(is_read), [true, true, false, true]);
+            assert_eq!([0, 0].map(is_read), [true, false]);
+            rows.forget(&[Op::delete(key.clone())]);
+            assert_eq!([0, 1, 1, 0].map(is_read), [true, true, false, true]);
+        }
     }
 
     #[test]
@@ -208,25 +237,26 @@ mod tests {
         };
         let (mut rows, mut snapshots) = (BTreeMap::new(), Vec::new());
         for round in 0..2_000_u64 {
-            let number = below(200);
+            let (number, kind) = (below(200), [Kind::Row, Kind::Counter][below(2) as usize]);
+            let row = |number| key_of(kind, number);
             let (key, end) = (row(number), row(number + 3));
             let op = match below(50) {
                 0 => {
                     rows.retain(|known, _| !(&key..&end).contains(&known));
                     let range = KeyRange {
-                        start: key,
-                        end: Some(end),
+                        start: key.into(),
+                        end: Some(end.into()),
                     };
                     Op::DeleteRange { range }
                 }
                 1..5 => {
                     rows.remove(&key);
-                    Op::Delete { key }
+                    Op::delete(key)
                 }
                 _ => {
                     let value = round.to_be_bytes().repeat(below(17).pow(2) as usize);
                     rows.insert(key.clone(), std::sync::Arc::new(value.clone()));
-                    Op::Put { key, value }
+                    Op::put(key, value)
                 }
             };
             engine.write(&[op], Durability::Flushed).unwrap();

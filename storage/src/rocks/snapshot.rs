@@ -1,5 +1,6 @@
 //! Snapshots of a RocksDB database.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use rocksdb::{DB, Range, ReadOptions, SnapshotWithThreadMode};
@@ -73,9 +74,9 @@ impl OwnedSnapshot {
 }
 
 impl Read for OwnedSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
         if let Some(copy) = self.copy_of(key) {
-            return Read::get(copy, key);
+            return copy.lookup(key);
         }
         let options = self.options.get_or_init(|| {
             let mut options = ReadOptions::default();
@@ -87,10 +88,11 @@ impl Read for OwnedSnapshot {
             let found = (database.db).get_cf_opt(database.family_of(key)?, key, options);
             found.map_err(|e| database_error("read", &e))
         };
-        match self.last_write {
-            Some(last_write) => database.recent_rows.get(last_write, key, read),
-            None => read(),
-        }
+        let found = match self.last_write {
+            Some(last_write) => database.recent_rows.get(last_write, key, read)?,
+            None => read()?,
+        };
+        Ok(found.map(Cow::Owned))
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
@@ -109,7 +111,10 @@ impl Read for OwnedSnapshot {
     }
 
     fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
-        if range.is_empty() || range.only_key().is_some() || self.copy_of(&range.start).is_some() {
+        if let Some(copy) = self.copy_of(&range.start) {
+            return copy.visit(range, direction, visitor);
+        }
+        if range.is_empty() || range.only_key().is_some() {
             return visit_scan(self.scan(range, direction), visitor);
         }
         self.pairs(range, direction)?.visit(visitor)

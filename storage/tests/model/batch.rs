@@ -1,5 +1,6 @@
 //! Compares a [`Batch`] with a plain map after random changes.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::common::{
@@ -37,10 +38,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 fn engine_with(model: &Model) -> MemoryEngine {
     let engine = MemoryEngine::new();
-    let puts = model.iter().map(|(k, v)| Op::Put {
-        key: k.clone(),
-        value: v.clone(),
-    });
+    let puts = model.iter().map(|(k, v)| Op::put(k.clone(), v.clone()));
     engine
         .write(&puts.collect::<Vec<_>>(), Durability::Flushed)
         .unwrap();
@@ -134,7 +132,9 @@ fn op_bytes(op: &Op) -> usize {
     match op {
         Op::Put { key, value } => key.len() + value.len(),
         Op::Delete { key } => key.len(),
-        Op::DeleteRange { range } => range.start.len() + range.end.as_ref().map_or(0, Vec::len),
+        Op::DeleteRange { range } => {
+            range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
+        }
     }
 }
 
@@ -146,10 +146,7 @@ fn a_batch_becomes_range_deletions_and_the_last_change_of_each_key() {
     batch.delete_range(KeyRange::new(key(b"a"), key(b"b")));
     batch.put(key(b"a"), b"2".to_vec());
     batch.delete(key(b"b"));
-    let put = Op::Put {
-        key: key(b"a"),
-        value: b"2".to_vec(),
-    };
+    let put = Op::put(key(b"a"), b"2".to_vec());
     assert_eq!(
         batch.into_ops(),
         [
@@ -157,7 +154,7 @@ fn a_batch_becomes_range_deletions_and_the_last_change_of_each_key() {
                 range: KeyRange::new(key(b"a"), key(b"b"))
             },
             put,
-            Op::Delete { key: key(b"b") },
+            Op::delete(key(b"b")),
         ]
     );
 }
@@ -189,7 +186,7 @@ fn a_rollback_closes_newer_savepoints() {
 struct Broken;
 
 impl Read for Broken {
-    fn get(&self, _: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, _: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         Err(broken())
     }
 

@@ -35,7 +35,7 @@ pub fn any_range() -> impl Strategy<Value = KeyRange> {
     prop_oneof![
         8 => (any_key(), any_key()).prop_map(|(start, end)| KeyRange::new(start, end)),
         2 => any_key().prop_map(KeyRange::only),
-        1 => any_key().prop_map(|start| KeyRange { start, end: KeyRange::prefix(&KIND).end }),
+        1 => any_key().prop_map(|key| KeyRange { start: key.into(), ..KeyRange::prefix(&KIND) }),
         1 => Just(KeyRange::prefix(&KIND)),
     ]
 }

@@ -45,14 +45,11 @@ fn fixtures() -> [Fixture; 3] {
 }
 
 fn put(key: Vec<u8>, value: &[u8]) -> Op {
-    Op::Put {
-        key,
-        value: value.to_vec(),
-    }
+    Op::put(key, value.to_vec())
 }
 
 fn delete(key: Vec<u8>) -> Op {
-    Op::Delete { key }
+    Op::delete(key)
 }
 
 fn write(engine: &dyn Engine, ops: &[Op]) {
@@ -166,7 +163,7 @@ fn after_a_failed_write_all_writes_fail_and_reads_work() {
         write(&*engine, &[put(key(b"a"), b"1")]);
         let endless = Op::DeleteRange {
             range: KeyRange {
-                start: key(b"x"),
+                start: key(b"x").into(),
                 end: None,
             },
         };
@@ -241,7 +238,7 @@ fn an_empty_engine_can_be_checkpointed() {
 fn one_write_can_change_keys_of_all_kinds() {
     for Fixture { name, engine, .. } in fixtures() {
         let keys: Vec<Vec<u8>> = Kind::ALL
-            .map(|kind| [kind.prefix(), b"key".to_vec()].concat())
+            .map(|kind| [kind.prefix(), b"key".to_vec().into()].concat())
             .into();
         write(
             &*engine,
@@ -277,8 +274,8 @@ enum Step {
 
 fn any_op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        4 => (any_key(), any_value()).prop_map(|(key, value)| Op::Put { key, value }),
-        2 => any_key().prop_map(|key| Op::Delete { key }),
+        4 => (any_key(), any_value()).prop_map(|(key, value)| Op::put(key, value)),
+        2 => any_key().prop_map(Op::delete),
         1 => any_range().prop_map(|range| Op::DeleteRange { range }),
     ]
 }
@@ -293,7 +290,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 /// Changes the keys of a step to another kind.
 fn of_kind(mut step: Step, kind: Kind) -> Step {
-    let change = |key: &mut Vec<u8>| key[2] = key[2] - Kind::Row as u8 + kind as u8;
+    let change = |key: &mut storage::Key| key[2] = key[2] - Kind::Row as u8 + kind as u8;
     let change_range = |range: &mut KeyRange| {
         change(&mut range.start);
         range.end.iter_mut().for_each(change);
@@ -312,10 +309,10 @@ fn of_kind(mut step: Step, kind: Kind) -> Step {
 fn apply(model: &mut Model, op: &Op) {
     match op {
         Op::Put { key, value } => {
-            model.insert(key.clone(), value.clone());
+            model.insert(key.to_vec(), value.to_vec());
         }
         Op::Delete { key } => {
-            model.remove(key);
+            model.remove(&**key);
         }
         Op::DeleteRange { range } => delete_range(model, range),
     }
@@ -367,7 +364,7 @@ fn concurrent_readers_see_complete_writes_in_order() {
                 for i in 1..=500_u32 {
                     let ops = keys
                         .each_ref()
-                        .map(|key| put(key.clone(), &i.to_be_bytes()));
+                        .map(|key| put(key.to_vec(), &i.to_be_bytes()));
                     write(&*engine, &ops);
                 }
             });

@@ -38,7 +38,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Write(key, value, durability) => {
-                    let op = Op::Put { key: key.clone(), value: value.clone() };
+                    let op = Op::put(key.clone(), value.clone());
                     engine.write(&[op], durability).unwrap();
                     current.insert(key, value);
                     if durability == Durability::Synced {
@@ -67,12 +67,7 @@ proptest! {
 #[test]
 fn after_a_disk_failure_all_writes_fail_until_the_crash() {
     let engine = MemoryEngine::new();
-    let put = |name: &[u8]| {
-        [Op::Put {
-            key: key(name),
-            value: Vec::new(),
-        }]
-    };
+    let put = |name: &[u8]| [Op::put(key(name), Vec::new())];
     engine.write(&put(b"synced"), Durability::Synced).unwrap();
     engine
         .write(&put(b"unsynced"), Durability::Flushed)
@@ -100,10 +95,7 @@ fn a_damaged_checkpoint_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let copy = dir.path().join("copy");
     let engine = MemoryEngine::new();
-    let ops = [Op::Put {
-        key: key(b"a"),
-        value: b"value".to_vec(),
-    }];
+    let ops = [Op::put(key(b"a"), b"value".to_vec())];
     engine.write(&ops, Durability::Flushed).unwrap();
     engine.checkpoint(&copy).unwrap();
 
@@ -135,19 +127,13 @@ fn snapshots_share_their_data() {
     let engine = MemoryEngine::new();
     let key_of = |i: u32| key(&i.to_be_bytes());
     let ops: Vec<Op> = (0..100_000)
-        .map(|i| Op::Put {
-            key: key_of(i),
-            value: vec![0; 16],
-        })
+        .map(|i| Op::put(key_of(i), vec![0; 16]))
         .collect();
     engine.write(&ops, Durability::Flushed).unwrap();
     let mut snapshots = Vec::new();
     for i in 0..2_000 {
         snapshots.push(engine.snapshot());
-        let ops = [Op::Put {
-            key: key_of(i * 49),
-            value: vec![1; 16],
-        }];
+        let ops = [Op::put(key_of(i * 49), vec![1; 16])];
         engine.write(&ops, Durability::Flushed).unwrap();
     }
     for (i, snapshot) in (0..).zip(&snapshots) {

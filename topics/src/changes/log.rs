@@ -118,7 +118,7 @@ impl Record {
 
 /// Returns the version at which the current period of a table's log begins, if the log is on.
 pub(super) fn current_period(read: &dyn Read, table: TableId) -> Result<Option<Version>> {
-    let stored = read.get(&keys::log(table))?;
+    let stored = read.lookup(&keys::log(table))?;
     Ok(match stored.as_deref().and_then(Version::split) {
         Some((version, [ON, ..])) => Some(version),
         _ => None,

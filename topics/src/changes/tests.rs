@@ -74,7 +74,10 @@ impl World {
     }
 
     fn put(&mut self, owner: &str, value: &[u8]) -> Version {
-        self.store(rows::row(TABLE, Some(owner), [&Value::Int(1)]), Some(value))
+        self.store(
+            rows::row(TABLE, Some(owner), [&Value::Int(1)]).into(),
+            Some(value),
+        )
     }
 
     fn follow(&mut self) -> bool {
@@ -188,14 +191,14 @@ fn the_bytes_of_a_change_and_of_a_log_are_frozen() {
         value.iter().map(|byte| format!("{byte:02x}")).collect()
     };
     assert_eq!(
-        hex(keys::change(TABLE, period, Some("a"), at)),
+        hex(keys::change(TABLE, period, Some("a"), at).into()),
         "0a0c000000000000000200000000\
          121000011400000007016100010580000001\
          1a0d00000000000000020000000078\
          220d00000000000000030000000079"
     );
     assert_eq!(
-        hex(keys::log(TABLE)),
+        hex(keys::log(TABLE).into()),
         "00000000000000040000000001\
          0a02080118c0843d20c0cc8bb50d2a0a0a02080110c0cc8bb50d"
     );

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use storage::keys::{Kind, changes as keys};
-use storage::{Direction, KeyRange, Read, Result};
+use storage::{Direction, Key, KeyRange, Read, Result};
 use types::command::{Change, CommandKind, DeleteRange, Envelope, Expectation, Write};
 use types::ids::{TableId, WallTimeUs};
 
@@ -121,14 +121,14 @@ fn write(
     table: TableId,
     log: Option<&ChangeLog>,
     record: Option<Vec<u8>>,
-    prefixes: &[Vec<u8>],
+    prefixes: &[Key],
 ) -> Envelope {
     let key = keys::log(table);
     let expectation = match log {
         Some(log) => Expectation::version(key.clone(), log.version),
         None => Expectation::absent(key.clone()),
     };
-    let range = |prefix: &Vec<u8>| {
+    let range = |prefix: &Key| {
         let KeyRange { start, end } = KeyRange::prefix(prefix);
         DeleteRange {
             start: start.into(),

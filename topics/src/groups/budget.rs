@@ -1,6 +1,6 @@
 //! Limits the size of the messages in a lease, so that its response can have all of them.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use storage::{Direction, KeyRange, Read, keys};
 use types::Feature;
@@ -50,12 +50,13 @@ impl<'a> Budget<'a> {
         let key = |offset| keys::topics::message(self.place.0, self.place.2, offset);
         let messages = KeyRange::new(key(range.start), key(range.end));
         let mut count = 0;
-        for pair in read.scan(&messages, Direction::Forward) {
-            if !self.take(&pair?.1) {
-                break;
+        read.visit(&messages, Direction::Forward, &mut |_, stored| {
+            if !self.take(stored) {
+                return ControlFlow::Break(());
             }
             count += 1;
-        }
+            ControlFlow::Continue(())
+        })?;
         Ok(count)
     }
 
@@ -73,26 +74,30 @@ impl<'a> Budget<'a> {
         }
         let key = |offset| keys::topics::message(self.place.0, self.place.2, offset);
         let messages = KeyRange::new(key(range.start), key(range.end));
-        let mut pairs = read.scan(&messages, Direction::Forward);
-        let (mut taken, mut skipped) = (0, 0);
-        for _ in range {
-            if taken == wanted || skipped == CLAIM_ERASED_MAX {
-                break;
+        let (mut taken, mut skipped, mut left) = (0, 0, range.end - range.start);
+        let mut add = |stored: &[u8]| {
+            if left == 0 || taken == wanted || skipped == CLAIM_ERASED_MAX {
+                return ControlFlow::Break(());
             }
-            let (_, stored) = pairs.next().transpose()?.unwrap_or_default();
-            let is_erased = message::is_erased(&stored);
+            let is_erased = message::is_erased(stored);
             if is_erased {
                 skipped += 1;
-            } else if self.take(&stored) {
+            } else if self.take(stored) {
                 taken += 1;
             } else {
-                break;
+                left = 0;
+                return ControlFlow::Break(());
             }
             match runs.last_mut() {
                 Some((len, erased)) if *erased == is_erased => *len += 1,
                 _ => runs.push((1, is_erased)),
             }
-        }
+            left -= 1;
+            ControlFlow::Continue(())
+        };
+        read.visit(&messages, Direction::Forward, &mut |_, stored| add(stored))?;
+        // If the range ends early, its missing messages count as empty ones.
+        while add(&[]).is_continue() {}
         Ok(runs)
     }
 

@@ -39,7 +39,7 @@ pub fn forget(batch: &mut Batch, at: ApplyContext, place: Place<'_>, offset: Off
     letter::end(batch, place, offset)?;
     if (cursor.next..cursor.kept_end).contains(&offset) {
         kept::forget(batch, place, &mut cursor, offset..offset + 1)?;
-        record::store(batch, key.clone(), &cursor);
+        record::store(batch, key.to_vec(), &cursor);
     }
     if offset >= cursor.next
         && cursor.copies_ahead() > 0

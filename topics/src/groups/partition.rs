@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use storage::keys::{self, Kind};
-use storage::{Batch, Direction, KeyRange, Read};
+use storage::{Batch, Direction, Key, KeyRange, Read};
 use types::Feature;
 use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
@@ -341,11 +341,11 @@ impl<'b> GroupPartition<'b> {
         }
     }
 
-    fn segment_key(&self, start: Offset) -> Vec<u8> {
+    fn segment_key(&self, start: Offset) -> Key {
         keys::topics::segment(self.topic, self.group, self.partition, start)
     }
 
-    fn deadline_key(&self, at: LeaseTimeMs, start: Offset) -> Vec<u8> {
+    fn deadline_key(&self, at: LeaseTimeMs, start: Offset) -> Key {
         keys::topics::deadline(self.topic, self.group, self.partition, at, start)
     }
 }

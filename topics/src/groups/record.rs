@@ -4,7 +4,7 @@
 use prost::Message;
 use storage::check::{Fields, under};
 use storage::keys::Kind;
-use storage::{Batch, Error, KeyRange, Read};
+use storage::{Batch, Error, Key, KeyRange, Read};
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, WallTimeUs};
 
 use super::queue::records::{History, Summary};
@@ -216,7 +216,7 @@ pub struct RangeRecord {
 
 /// Reads the record under a key, if it exists.
 pub fn load<R: Message + Default>(read: &dyn Read, key: &[u8]) -> storage::Result<Option<R>> {
-    read.get(key)?
+    read.lookup(key)?
         .map(|stored| decode(key, &stored))
         .transpose()
 }
@@ -232,7 +232,7 @@ pub fn decode<R: Message + Default>(key: &[u8], stored: &[u8]) -> storage::Resul
 }
 
 /// Stores a record under a key.
-pub fn store(batch: &mut Batch, key: Vec<u8>, record: &impl Message) {
+pub fn store(batch: &mut Batch, key: impl Into<Key>, record: &impl Message) {
     batch.put(key, record.encode_to_vec());
 }
 

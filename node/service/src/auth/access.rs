@@ -4,17 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
+use quick_cache::sync::Cache;
 use raft::apply::idempotency::StoredAnswer;
+use sql::Found;
 use sql::permissions::NO_GROUPS;
 use sql::{Catalog, Permissions};
 use storage::Read;
 use topics::fetch::Fetched;
+use types::ids::Version;
 use types::ids::{LogIndex, TableId};
 use types::schema::{Role, Topic, User};
 use types::{Error, ErrorCode, Result};
 
 use crate::auth::{ended_logins, key_texts, providers, tokens};
 use crate::capacity::reserve::Roles;
+use crate::limits::CREDENTIAL_HASHES_MAX;
 use crate::requests::call::{Call, Caller, Credentials, key_reused};
 use crate::requests::operation::Access;
 use crate::state::consensus::{Consensus, View};
@@ -24,6 +29,8 @@ use crate::state::consensus::{Consensus, View};
 pub struct Accounts {
     consensus: Consensus,
     catalog: Catalog,
+    /// The [`tokens::credentials`] of accounts, by the keys and versions of their records.
+    hashes: Arc<Cache<(Bytes, Version), u64>>,
 }
 
 /// The messages of a topic that a consumer may see.
@@ -72,7 +79,12 @@ impl MessageFilter<'_> {
 impl Accounts {
     /// Creates a service that reads accounts from `catalog`.
     pub fn new(consensus: Consensus, catalog: Catalog) -> Accounts {
-        Accounts { consensus, catalog }
+        let hashes = Arc::new(Cache::new(CREDENTIAL_HASHES_MAX));
+        Accounts {
+            consensus,
+            catalog,
+            hashes,
+        }
     }
 
     /// Returns the role of a name in this node's state. It is `user` for a name without an account,
@@ -135,12 +147,13 @@ impl Accounts {
             let message = "the login of this token has ended with a logout; log in again";
             return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
         }
+        let of_password = self.hash_of_password(&found);
         let user = found.record;
         // Check the time of issue too. Otherwise a revoked token would become valid again when the
         // user gets the former role back.
         let is_current = |Credentials { hash, .. }| {
             let mut of_keys = user.api_keys.iter().map(key_texts::credentials);
-            of_keys.any(|of_key| of_key == hash) || hash == tokens::credentials(&user)
+            of_keys.any(|of_key| of_key == hash) || hash == of_password
         };
         let valid =
             caller.issued_at >= user.tokens_valid_from && caller.credentials.is_none_or(is_current);
@@ -149,6 +162,21 @@ impl Accounts {
                            API key was revoked; log in again";
             Error::new(ErrorCode::TokenExpired, message)
         }))
+    }
+
+    /// Returns the [`tokens::credentials`] of an account, which are hashed once for each version.
+    fn hash_of_password(&self, account: &Found<User>) -> u64 {
+        let hash = || tokens::credentials(&account.record);
+        // The version of an uncommitted record is not unique.
+        if account.version.index == sql::PROVISIONAL_INDEX {
+            return hash();
+        }
+        let key = (account.key.clone(), account.version);
+        self.hashes.get(&key).unwrap_or_else(|| {
+            let hash = hash();
+            self.hashes.insert(key, hash);
+            hash
+        })
     }
 
     /// Returns true if ALTER USER … NOLOGIN has locked the name out in this state.

@@ -197,11 +197,11 @@ impl AuthService {
         let caller = call.caller()?;
         let line = AuditRecord {
             timestamp: self.consensus.raft().now().wall_time,
-            actor_user_id: caller.user.clone(),
+            actor_user_id: caller.user.to_string(),
             action: action.to_owned(),
             target: key.id.clone(),
             details: key.name.clone(),
-            ip_address: caller.ip.clone(),
+            ip_address: caller.ip.map(|ip| ip.to_string()),
             subject_user_id: Some(user.record.name.clone()),
         };
         // Serialization cannot fail, because the type has only plain fields.
@@ -215,10 +215,10 @@ impl AuthService {
             staged: None,
             request_id: Bytes::copy_from_slice(&call.request),
             term,
-            actor: caller.user.clone(),
+            actor: caller.user.to_string(),
             expectations: vec![Expectation::version(user.key.clone(), user.version)],
             commands: vec![
-                write(vec![change(user.key.clone(), &changed)?]),
+                write(vec![change(user.key.to_vec(), &changed)?]),
                 CommandKind::Audit(Audit { record, section }).into(),
             ],
             idempotency: None,

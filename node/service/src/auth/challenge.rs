@@ -39,11 +39,11 @@ impl Claim {
     pub fn caller(&self, client: IpAddr) -> Option<Caller> {
         let user = self.user.as_ref()?;
         Some(Caller {
-            user: user.name.clone(),
+            user: user.name.clone().into(),
             issued_at: issue_time(user, self.began),
             credentials: Some(Credentials::without_login(credentials(user))),
             expires_at: None,
-            ip: Some(client.to_string()),
+            ip: Some(client),
             claims: None,
         })
     }

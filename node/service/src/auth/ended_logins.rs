@@ -23,14 +23,14 @@ fn period_of(seconds: i64) -> u32 {
 }
 
 /// Returns the key that a logout writes to end the caller's token, or none if it has no login.
-pub fn key(caller: &Caller) -> Option<Vec<u8>> {
+pub fn key(caller: &Caller) -> Option<storage::Key> {
     let login = caller.login()?;
     Some(catalog::ended_login(period_of(caller.issued_at), login))
 }
 
 /// Returns true if a logout has ended the caller's token in this state.
 pub(super) fn has_ended(state: &dyn Read, caller: &Caller) -> storage::Result<bool> {
-    key(caller).map_or(Ok(false), |key| Ok(state.get(&key)?.is_some()))
+    key(caller).map_or(Ok(false), |key| Ok(state.lookup(&key)?.is_some()))
 }
 
 /// Returns the write that ends all tokens of a login, or none if they have ended. It also removes

@@ -41,7 +41,7 @@ impl KeyText {
     pub fn caller(&self, user: &User) -> Option<Caller> {
         let key = user.api_keys.iter().find(|key| key.sha256 == self.sha256)?;
         Some(Caller {
-            user: user.name.clone(),
+            user: user.name.clone().into(),
             // A key stays valid when the password or the role changes.
             issued_at: i64::MAX,
             credentials: Some(Credentials::without_login(credentials(key))),

@@ -329,8 +329,8 @@ impl AuthService {
                 Expectation::absent(own_key.clone()),
             ],
             commands: vec![write(vec![
-                change(own_key, &user)?,
-                change(root.key, &new_root)?,
+                change(own_key.into(), &user)?,
+                change(root.key.into(), &new_root)?,
             ])],
             ..Envelope::default()
         };

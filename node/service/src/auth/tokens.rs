@@ -1,9 +1,12 @@
 //! Tokens: JWTs signed with HS256 and the cluster's key, so that all nodes accept them.
 
+use std::sync::Arc;
+
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use quick_cache::sync::Cache;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use smol_str::SmolStr;
 use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
 
@@ -114,11 +117,11 @@ impl Claims {
     }
 }
 
-impl From<Claims> for Caller {
-    fn from(claims: Claims) -> Caller {
+impl From<Arc<Claims>> for Caller {
+    fn from(claims: Arc<Claims>) -> Caller {
         let login = claims.login();
         Caller {
-            user: claims.sub,
+            user: SmolStr::new(&claims.sub),
             issued_at: claims.iat,
             credentials: claims.credentials.map(|hash| Credentials { hash, login }),
             expires_at: match claims.token_type {
@@ -126,7 +129,7 @@ impl From<Claims> for Caller {
                 _ => Some(claims.exp.saturating_add(LEEWAY_SECONDS)),
             },
             ip: None,
-            claims: claims.provider_claims.map(Into::into),
+            claims: claims.provider_claims.clone().map(Into::into),
         }
     }
 }
@@ -137,7 +140,7 @@ pub struct Tokens {
     decoding: DecodingKey,
     validation: Validation,
     /// The claims of tokens with a valid signature. Clients send the same token with each request.
-    verified: Cache<String, Claims>,
+    verified: Cache<String, Arc<Claims>>,
 }
 
 impl Tokens {
@@ -200,7 +203,7 @@ impl Tokens {
     ) -> Result<(String, i64)> {
         let token_type = file.map_or(TokenType::Ticket, TokenType::File);
         self.sign(&Claims {
-            sub: caller.user.clone(),
+            sub: caller.user.to_string(),
             iss: ISSUER.into(),
             iat: caller.issued_at,
             exp: (now + token_type.seconds()).min(caller.expires_at.unwrap_or(i64::MAX)),
@@ -228,7 +231,7 @@ impl Tokens {
     ///
     /// # Errors
     /// TOKEN_EXPIRED or INVALID_CREDENTIALS.
-    pub fn check(&self, token: &str, token_type: TokenType, now: i64) -> Result<Claims> {
+    pub fn check(&self, token: &str, token_type: TokenType, now: i64) -> Result<Arc<Claims>> {
         let claims = self.verified(token)?;
         if claims.exp.saturating_add(LEEWAY_SECONDS) < now {
             return Err(Error::new(ErrorCode::TokenExpired, "the token has expired"));
@@ -244,23 +247,24 @@ impl Tokens {
 
     /// Returns the claims of an access token or a refresh token. It may have expired, because later
     /// tokens of its login can still be valid.
-    pub fn of_login(&self, token: &str) -> Option<Claims> {
+    pub fn of_login(&self, token: &str) -> Option<Arc<Claims>> {
         let claims = self.verified(token).ok()?;
         matches!(claims.token_type, TokenType::Access | TokenType::Refresh).then_some(claims)
     }
 
     /// Returns the claims of a token that this cluster has issued at any time.
-    fn verified(&self, token: &str) -> Result<Claims> {
+    fn verified(&self, token: &str) -> Result<Arc<Claims>> {
         if let Some(claims) = self.verified.get(token) {
             return Ok(claims);
         }
         let claims = jsonwebtoken::decode::<Claims>(token, &self.decoding, &self.validation)
             .map_err(|_| invalid("the token is not valid"))?
             .claims;
+        let claims = Arc::new(claims);
         // The claims of a provider can be much larger than the cache expects. Tickets for files
         // are many, and most are used once.
         if claims.provider_claims.is_none() && !matches!(claims.token_type, TokenType::File(_)) {
-            self.verified.insert(token.to_owned(), claims.clone());
+            self.verified.insert(token.to_owned(), Arc::clone(&claims));
         }
         Ok(claims)
     }
@@ -302,7 +306,7 @@ mod tests {
         }
     }
 
-    fn code(result: Result<Claims>) -> Option<ErrorCode> {
+    fn code<T>(result: Result<T>) -> Option<ErrorCode> {
         result.err().map(|e| e.code)
     }
 
@@ -381,7 +385,7 @@ mod tests {
                 iat,
                 token_type,
                 login: None,
-                ..tokens.of_login(&expired).expect("is good")
+                ..Claims::clone(&tokens.of_login(&expired).expect("is good"))
             };
             login(&tokens.sign(&claims).expect("signs").0).expect("has a login")
         };

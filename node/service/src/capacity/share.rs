@@ -11,6 +11,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -60,11 +61,11 @@ impl<H> Clone for Shares<H> {
     }
 }
 
-impl Shares<String> {
+impl<H: Clone + Eq + Hash + Deref<Target = str>> Shares<H> {
     /// Returns `size` free slots for users, of which some are reserved for higher roles.
-    pub fn of_users(size: usize, roles: &Roles) -> Shares<String> {
+    pub fn of_users(size: usize, roles: &Roles) -> Shares<H> {
         let roles = roles.clone();
-        Shares::with(size, Some(Box::new(move |user: &String| roles.of(user))))
+        Shares::with(size, Some(Box::new(move |user: &H| roles.of(user))))
     }
 }
 
@@ -117,7 +118,9 @@ impl<H: Clone + Eq + Hash> Shares<H> {
     fn add_within(&self, size: usize, holder: &H, more: usize, free: usize) -> Result<(), NoShare> {
         let mut taken = self.0.taken.lock();
         let free = free.min(size.saturating_sub(taken.all));
-        let own = taken.by_holder.get(holder).copied().unwrap_or(0);
+        let taken = &mut *taken;
+        let held = taken.by_holder.get_mut(holder);
+        let own = held.as_deref().copied().unwrap_or(0);
         // This is the condition for the last new slot. By then the holder has `own + more - 1`
         // slots, which must be fewer than the `free - more + 1` slots that are still free.
         if own.saturating_add(more.saturating_mul(2)) > free.saturating_add(1) {
@@ -128,7 +131,12 @@ impl<H: Clone + Eq + Hash> Shares<H> {
             });
         }
         taken.all += more;
-        taken.by_holder.insert(holder.clone(), own + more);
+        match held {
+            Some(held) => *held += more,
+            None => {
+                taken.by_holder.insert(holder.clone(), more);
+            }
+        }
         Ok(())
     }
 

@@ -59,7 +59,7 @@ pub(crate) fn next_step(catalog: &Catalog, state: &dyn Read) -> Result<Option<En
             for (file, holder) in found.uses {
                 // An entry contains the key of its row, and must not bring it back after a PURGE.
                 let entry = keys::file_use(file, &holder);
-                edit.set(entry, Some(Vec::new()), Expectation::exists(holder));
+                edit.set(entry.into(), Some(Vec::new()), Expectation::exists(holder));
             }
             (found.next, Expectation::value(key.clone(), from))
         }
@@ -67,9 +67,12 @@ pub(crate) fn next_step(catalog: &Catalog, state: &dyn Read) -> Result<Option<En
             edit.expectations.push(Expectation::prefix_empty(files));
             (None, Expectation::absent(key.clone()))
         }
-        None => (Some(HOLDERS[0].prefix()), Expectation::absent(key.clone())),
+        None => (
+            Some(HOLDERS[0].prefix().to_vec()),
+            Expectation::absent(key.clone()),
+        ),
     };
-    edit.set(key, next.or(Some(COMPLETE.to_vec())), expected);
+    edit.set(key.into(), next.or(Some(COMPLETE.to_vec())), expected);
     Ok(Some(edit.into_envelope()))
 }
 

@@ -430,7 +430,7 @@ mod tests {
 
     fn put(engine: &MemoryEngine, key: Vec<u8>, value: &[u8]) {
         let value = [&Version::default().to_bytes()[..], value].concat();
-        let put = Op::Put { key, value };
+        let put = Op::put(key, value);
         engine.write(&[put], Durability::Flushed).unwrap();
     }
 
@@ -446,7 +446,11 @@ mod tests {
             chunks: [known, missing].concat().into(),
             ..FileRecord::default()
         };
-        put(&engine, keys::file(file(1, 1)), &record.encode_to_vec());
+        put(
+            &engine,
+            keys::file(file(1, 1)).into(),
+            &record.encode_to_vec(),
+        );
         let compared = |from| compare(&*engine.snapshot(), &chunks, from).ok().unwrap();
         let nothing_ended = Comparison {
             missing: vec![(missing, 1)],
@@ -456,7 +460,7 @@ mod tests {
         for period in [2, 3] {
             put(
                 &engine,
-                keys::upload_period(period),
+                keys::upload_period(period).into(),
                 &u64::from(period).to_be_bytes(),
             );
         }
@@ -492,11 +496,11 @@ mod tests {
         assert!(chunks.has(&known).unwrap() && !chunks.has(&pending).unwrap());
 
         // A file in a bucket lacks nothing, and keeps its chunks only while it is coming home.
-        put(&engine, keys::file_copy(file(1, 1)), &[1; 12]);
+        put(&engine, keys::file_copy(file(1, 1)).into(), &[1; 12]);
         for (current, to_release) in [(1, vec![(known, file(1, 1))]), (HOME, Vec::new())] {
             let places = vec![Place::default()];
             let setting = FilesTo { places, current }.encode_to_vec();
-            put(&engine, storage::keys::meta::files_to(), &setting);
+            put(&engine, storage::keys::meta::files_to().into(), &setting);
             let expected = Comparison {
                 unneeded: vec![old],
                 to_release,

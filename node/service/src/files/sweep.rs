@@ -136,7 +136,7 @@ impl Sweep {
             (first, search) = (HOLDERS[0], Some(Search { state, unused }));
         }
         Ok(Sweep {
-            next: Some(first.prefix()),
+            next: Some(first.prefix().into()),
             search,
             records: 0,
             bytes: 0,
@@ -161,7 +161,9 @@ impl Sweep {
             return Ok(None);
         };
         let tables = Tables::load(catalog, &*state)?;
-        self.next = (kind != Kind::File).then(|| Kind::File.prefix());
+        self.next = (kind != Kind::File)
+            .then(|| Kind::File.prefix())
+            .map(Into::into);
         if let Some(search) = self.search.as_mut().filter(|_| kind != Kind::File) {
             if !search.unused.is_empty() {
                 let found = tables.search(&*state, &start)?;
@@ -176,7 +178,13 @@ impl Sweep {
         }
         let end = KeyRange::prefix(&kind.prefix()).end;
         let (mut edit, mut written, before) = (Edit::default(), 0, self.bytes);
-        for pair in state.scan(&KeyRange { start, end }, Direction::Forward) {
+        for pair in state.scan(
+            &KeyRange {
+                start: start.into(),
+                end,
+            },
+            Direction::Forward,
+        ) {
             let (pair, changes) = (pair?, edit.changes.len());
             if changes == FILE_SWEEP_RECORDS
                 || written >= ENTRY_BYTES

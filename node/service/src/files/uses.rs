@@ -81,7 +81,7 @@ impl Tables {
         let mut rest = Vec::from(HOLDERS.map(|kind| KeyRange::prefix(&kind.prefix())));
         rest.reverse();
         while let Some(mut range) = rest.pop() {
-            range.start = range.start.max(from.to_vec());
+            range.start = range.start.max(from.to_vec().into());
             if range.is_empty() {
                 continue;
             }

@@ -109,7 +109,7 @@ impl Followed {
         for (at, range) in rows.ranges.iter().enumerate().skip(first) {
             let mut range = range.clone();
             if let Some(last) = last.take() {
-                range.start = [&last[..], &[0]].concat();
+                range.start = [&last[..], &[0]].concat().into();
             }
             if range.is_empty() {
                 continue;

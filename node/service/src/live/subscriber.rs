@@ -156,8 +156,8 @@ impl Subscriber {
     ) -> Result<Subscriber> {
         start.check()?;
         let caller = context.call.caller()?.clone();
-        let place = service.places.take(caller.user.clone());
-        let texts = service.memory.take(caller.user.clone());
+        let place = service.places.take(caller.user.to_string());
+        let texts = service.memory.take(caller.user.to_string());
         let bytes = select.held_bytes();
         let mut subscriber = Subscriber {
             _place: place.map_err(|none| refused(none, "subscriptions"))?,
@@ -483,7 +483,7 @@ impl Subscriber {
     }
 
     fn memory(&self, bytes: usize) -> Result<Share<String>, NoShare> {
-        let mut share = self.service.memory.take(self.caller.user.clone())?;
+        let mut share = self.service.memory.take(self.caller.user.to_string())?;
         share.grow_to(bytes)?;
         Ok(share)
     }

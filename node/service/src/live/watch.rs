@@ -48,7 +48,7 @@ impl Watch {
                 let id = table.record.storage_id();
                 keys.push(change_keys::last_change(id, source.owner));
             }
-            keys.push(table.key.clone());
+            keys.push(table.key.clone().into());
             keys.extend(source.owner.is_none().then(|| Kind::Grant.prefix()));
         }
         let mut relayed = None;

@@ -144,7 +144,7 @@ impl Database {
         let of_kind =
             |kind: Kind| state.scan(&KeyRange::prefix(&kind.prefix()), Direction::Forward);
         let pairs = Kind::ALL.into_iter().flat_map(of_kind).map(Result::unwrap);
-        let ops: Vec<Op> = pairs.map(|(key, value)| Op::Put { key, value }).collect();
+        let ops: Vec<Op> = pairs.map(|(key, value)| Op::put(key, value)).collect();
         storage.write(&ops, Durability::Flushed).unwrap();
         Database {
             storage,

@@ -1,5 +1,6 @@
 //! Counts the keys that are read from a state, by their kinds.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -41,9 +42,9 @@ impl Reads {
 }
 
 impl Read for Counted {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         self.1.count(Kind::of(key));
-        self.0.get(key)
+        self.0.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

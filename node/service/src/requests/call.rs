@@ -7,10 +7,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::encoded;
 use api::headers::Consistency;
+use api::results::{Cells, EncodedResult};
 use api::sql::{EncodedResponse, Status};
 use bytes::Bytes;
 use raft::RequestId;
+use smol_str::SmolStr;
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_DEFAULT_MS;
 use types::sequence::TakenNumber;
@@ -30,7 +33,7 @@ use crate::upkeep::logged::logged;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The user's name.
-    pub user: String,
+    pub user: SmolStr,
     /// Time at which the token was issued, in seconds since 1970.
     pub issued_at: i64,
     /// The credentials that the token was issued for, or none for tokens of earlier versions.
@@ -39,7 +42,7 @@ pub struct Caller {
     /// leader of a forwarded call.
     pub expires_at: Option<i64>,
     /// The client's address.
-    pub ip: Option<String>,
+    pub ip: Option<IpAddr>,
     /// The claims of an identity provider's token, or none for other credentials.
     pub claims: Option<ProviderClaims>,
 }
@@ -94,8 +97,10 @@ impl Caller {
     /// Returns the caller with this address.
     #[must_use]
     pub fn at(self, ip: IpAddr) -> Caller {
-        let ip = Some(ip.to_string());
-        Caller { ip, ..self }
+        Caller {
+            ip: Some(ip),
+            ..self
+        }
     }
 }
 
@@ -258,9 +263,30 @@ impl Body {
     pub fn json(&self) -> Bytes {
         match self {
             Body::Json(json) => json.clone(),
-            Body::Results(response) => serde_json::to_vec(response).unwrap_or_default().into(),
+            Body::Results(response) => {
+                let next = response.next.as_ref().map_or(0, |next| next.get().len());
+                let bytes = response.results.iter().map(usual_bytes).sum::<usize>() + next;
+                let mut json = Vec::with_capacity(bytes);
+                encoded::to_writer(&mut json, response)
+                    .map_or_else(|_| Bytes::new(), |()| json.into())
+            }
         }
     }
+}
+
+/// Returns a size that the JSON of a result rarely exceeds.
+pub(crate) fn usual_bytes(result: &EncodedResult) -> usize {
+    const OTHER_FIELDS_BYTES: usize = 384;
+    let rows = match &result.rows {
+        Some(Cells::Json(rows)) => rows.get().len(),
+        _ => 0,
+    };
+    OTHER_FIELDS_BYTES
+        + rows
+        + result
+            .schema
+            .as_ref()
+            .map_or(0, |schema| schema.json().len())
 }
 
 /// Returns the size of a value's JSON in bytes, as far as it can be serialized.
@@ -279,7 +305,7 @@ pub fn json_bytes(value: &impl serde::Serialize) -> usize {
     }
 
     let mut counter = Counter(0);
-    drop(serde_json::to_writer(&mut counter, value));
+    drop(encoded::to_writer(&mut counter, value));
     counter.0
 }
 

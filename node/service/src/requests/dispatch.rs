@@ -140,12 +140,16 @@ impl Dispatcher {
     ///
     /// The future is boxed, so that those of callers need no room for it, and compile faster.
     pub fn serve(&self, call: Call) -> BoxFuture<'_, Reply> {
-        Box::pin(self.serve_with_files(call, None))
+        Box::pin(self.serve_with_files(Box::new(call), None))
     }
 
     /// Like [`Dispatcher::serve`], for a call that may have files. Removes the files if the call
     /// has certainly changed nothing.
-    pub async fn serve_with_files(&self, mut call: Call, files: Option<Submitted>) -> Reply {
+    pub async fn serve_with_files(
+        &self,
+        mut call: Box<Call>,
+        files: Option<Box<Submitted>>,
+    ) -> Reply {
         let began = Instant::now();
         let shape = call.operation.error_shape();
         match self.place(&mut call).await {

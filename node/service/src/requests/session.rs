@@ -1,7 +1,7 @@
 //! The parts of a client's session that outlive a request.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use sql::TimeZone;
@@ -16,7 +16,7 @@ use types::sequence::TakenNumber;
 ///
 /// The leader has the open transaction and the advisory locks in its memory, so they end with its
 /// term. The temporary tables are part of the replicated state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSession {
     /// Id of the open transaction in which SQL statements run.
     pub transaction: Option<String>,
@@ -40,6 +40,23 @@ pub struct ClientSession {
     /// True if the call belongs to the same statement of the client as the last one, as the pages
     /// of COPY TO do. It then sees the same state of its transaction, even with READ COMMITTED.
     pub continues_statement: bool,
+}
+
+impl Default for ClientSession {
+    fn default() -> ClientSession {
+        static UNCHANGED: LazyLock<Arc<BTreeMap<String, String>>> = LazyLock::new(Arc::default);
+        ClientSession {
+            transaction: None,
+            locks: None,
+            temporary: None,
+            time_zone: None,
+            backend_pid: 0,
+            schemas: Vec::new(),
+            settings: Arc::clone(&UNCHANGED),
+            numbers: Vec::new(),
+            continues_statement: false,
+        }
+    }
 }
 
 impl ClientSession {

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use raft::RequestId;
+use smol_str::SmolStr;
 use sql::Statement;
 use sql::query::{ActivityRow, ActivityScope};
 use tokio::task::futures::TaskLocalFuture;
@@ -71,8 +73,8 @@ struct Lists {
 
 struct Listed {
     pid: i32,
-    user: String,
-    ip: Option<String>,
+    user: SmolStr,
+    ip: Option<IpAddr>,
     request: Arc<BoundStatement>,
     statements: Trees,
     in_transaction: bool,
@@ -155,7 +157,7 @@ impl Activity {
         let entry = self.list(Listed {
             pid: pid_of(call, transaction),
             user: caller.user.clone(),
-            ip: caller.ip.clone(),
+            ip: caller.ip,
             request: Arc::clone(request),
             statements: statements.clone(),
             in_transaction: transaction.is_some(),
@@ -184,7 +186,7 @@ impl Activity {
             let started_at = now.saturating_sub(began.elapsed()).as_micros();
             self.list(Listed {
                 pid: pid_from(new_request()),
-                user: user.to_owned(),
+                user: user.into(),
                 ip: None,
                 request: Arc::new(BoundStatement::of_text(text.to_owned())),
                 statements: Trees::default(),
@@ -258,9 +260,9 @@ impl Listed {
         ActivityRow {
             pid: Some(self.pid),
             node_id,
-            user: self.user.clone(),
+            user: self.user.to_string(),
             acts_as: self.acts_as(),
-            ip: self.ip.clone(),
+            ip: self.ip.map(|ip| ip.to_string()),
             state: "active".into(),
             query: self.text(),
             started_at: self.started_at,

@@ -143,7 +143,7 @@ pub(super) fn shown(
     index: LogIndex,
 ) -> Result<StatementResult, CallFailure> {
     let rows = Rows {
-        columns: sql::answer::lock_columns(locks),
+        columns: sql::answer::lock_columns(locks).into(),
         rows: vec![outcome.values],
     };
     Ok(cx.result(&Answer::Rows(rows), "SELECT", index)?)

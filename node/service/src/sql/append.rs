@@ -1,6 +1,7 @@
 //! Inserts the rows of many writes into tables in memory, as a worker does with the tokens of all
 //! its answers. Each write becomes FENCE and INSERT, so the planner checks the caller's rights.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -374,18 +375,18 @@ impl Definitions {
 }
 
 impl Read for Definitions {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         // Each write has another user.
         if !Kind::of(key).is_some_and(|kind| kind.is_definition() && kind != Kind::User) {
-            return self.state.get(key);
+            return self.state.lookup(key);
         }
         if let Some(value) = self.known.lock().get(key) {
-            return Ok(value.clone());
+            return Ok(value.clone().map(Cow::Owned));
         }
-        let value = self.state.get(key)?;
+        let value = self.state.lookup(key)?;
         let mut known = self.known.lock();
         if known.len() < Definitions::KEYS_MAX {
-            known.insert(key.to_vec(), value.clone());
+            known.insert(key.to_vec(), value.as_deref().map(<[u8]>::to_vec));
         }
         Ok(value)
     }

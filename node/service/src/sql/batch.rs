@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use api::results::EncodedResult;
 use api::sql::{EncodedResponse, Status};
 use sql::Statement;
 use sql::statement::{Class, Control};
@@ -20,11 +21,14 @@ use crate::requests::delivery::OnUndelivered;
 use crate::requests::handler::HandlerResult;
 use crate::state::consensus::no_leader;
 use crate::topics;
+use crate::topics::Held;
 
 /// An in-flight request, and its results so far.
 struct StatementBatch<'a> {
     cx: RequestContext<'a>,
-    results: Vec<StatementResult>,
+    results: Vec<EncodedResult>,
+    /// The leases on the messages in the results.
+    held: Vec<Held>,
     entered: Entered,
     /// The claim that commits with the request's ACK, and the messages that it has got.
     next: Option<topics::ClaimRequest>,
@@ -49,6 +53,7 @@ pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<EncodedResponse
     let calls: Vec<OnceLock<Call>> = calls.map(|_| OnceLock::new()).collect();
     let mut batch = StatementBatch {
         results: Vec::with_capacity(cx.statements.len()),
+        held: Vec::new(),
         cx,
         entered: Entered::default(),
         next,
@@ -59,12 +64,8 @@ pub(super) async fn run(cx: RequestContext<'_>) -> HandlerResult<EncodedResponse
         batch.add(repeated_commit);
     }
     if !request.arrays.is_empty() && batch.results.is_empty() {
-        typed = Box::pin(json_arrays::typed(
-            &mut batch.cx,
-            batch.entered.transaction(),
-            request,
-        ))
-        .await?;
+        let typing = json_arrays::typed(&mut batch.cx, batch.entered.transaction(), request);
+        typed = Box::new(Box::pin(typing).await?);
         batch.cx.request = &typed;
     }
     let mut next = batch.counted(0, batch.results.len());
@@ -119,7 +120,8 @@ impl<'a> StatementBatch<'a> {
             }
             self.cx.running.counts().add_rows(result.set.row_count);
             remember(&mut self.cx.state.copies, &result.set.copied);
-            self.results.push(result);
+            self.held.extend(result.held.map(|held| *held));
+            self.results.push(result.set);
         }
     }
 
@@ -191,17 +193,14 @@ impl<'a> StatementBatch<'a> {
             }
             None => (None, None),
         };
-        let held = self
-            .results
-            .iter_mut()
-            .filter_map(|of| Some(*of.held.take()?));
+        let held = self.held.drain(..);
         let (leases, watches): (Vec<_>, Vec<_>) = held
             .chain(of_next)
             .map(|held| (held.lease, held.undelivered))
             .unzip();
         let response = EncodedResponse {
             status: Status::Success,
-            results: self.results.drain(..).map(|result| result.set).collect(),
+            results: std::mem::take(&mut self.results),
             took: began.elapsed().as_micros() as f64 / 1_000.0,
             error: None,
             next,
@@ -240,7 +239,7 @@ impl<'a> StatementBatch<'a> {
     /// Returns the error of the request. Statements committed before the error stay committed, so
     /// the whole request may only be retried with an idempotency key.
     fn failed(&self, at: usize, failure: CallFailure) -> CallFailure {
-        let is_commit = |result: &StatementResult| result.set.receipt.is_some();
+        let is_commit = |result: &EncodedResult| result.receipt.is_some();
         let last_commit = self.results.iter().rposition(is_commit);
         let committed = last_commit.is_some();
         let repeatable = self.cx.call.idempotency_key.is_some();

@@ -401,7 +401,10 @@ impl Shape {
 
     fn answer(self, rows: Vec<Vec<Value>>) -> Answer {
         let columns = self.columns();
-        Answer::Rows(Rows { columns, rows })
+        Answer::Rows(Rows {
+            columns: columns.into(),
+            rows,
+        })
     }
 
     /// Returns the columns. The id of the lease is one of them, because PostgreSQL clients see only

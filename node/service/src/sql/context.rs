@@ -157,7 +157,7 @@ impl<'a> RequestContext<'a> {
             staged: None,
             request_id: Bytes::copy_from_slice(&self.call.request),
             term,
-            actor: self.caller()?.user.clone(),
+            actor: self.caller()?.user.to_string(),
             expectations,
             commands,
             idempotency: None,

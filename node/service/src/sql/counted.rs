@@ -1,5 +1,6 @@
 //! Counts the keys that statements and subscriptions read.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -83,9 +84,9 @@ impl Counted {
 }
 
 impl Read for Counted {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         self.add(1);
-        self.state.get(key)
+        self.state.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

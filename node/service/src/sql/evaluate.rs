@@ -7,6 +7,7 @@ use std::time::Instant;
 use api::results::{Cells, EncodedResult};
 use futures::FutureExt;
 use prost::Message;
+use sql::Columns;
 use sql::{Answer, CheckedReferences, DeferredReference, Param, Parsed, Plan, Rows, Statement};
 use storage::Snapshot;
 use types::limits::{RESULT_MAX_BYTES, STATEMENT_INLINE_STEPS};
@@ -126,11 +127,11 @@ impl SqlService {
             return Ok(None);
         }
         let (user, session, state) = (&session.user.name, session.clone(), Arc::clone(state));
-        let work = catch_panic(async move {
+        let work = Box::pin(catch_panic(async move {
             let _zone = session.time_zone.enter();
             session.check_references(state, &references).map(Some)
-        });
-        self.checked(self.threads.run(user, deadline, Box::pin(work)).await?)
+        }));
+        self.checked(Box::pin(self.threads.run(user, deadline, work)).await?)
     }
 }
 
@@ -152,7 +153,7 @@ impl Evaluation<'_> {
                 returning: Some(rows),
                 ..
             } if session.has_exact_types => rows.columns.clone(),
-            _ => Vec::new(),
+            _ => Columns::default(),
         };
         if self.as_values
             && let Answer::Rows(rows) = &mut plan.answer

@@ -190,7 +190,10 @@ impl SqlService {
     /// of [`files::uploaded`].
     fn uploads(&self, call: &Call) -> Result<Option<Uploads>, CallFailure> {
         let raft = self.consensus.raft();
-        if !call.files.is_empty() && !raft.leadership().is_leader {
+        if call.files.is_empty() {
+            return Ok(None);
+        }
+        if !raft.leadership().is_leader {
             return Err(CallFailure::NotLeader);
         }
         Ok(files::uploaded(call, &raft.voter_sets())?)

@@ -32,7 +32,7 @@ impl SqlService {
         });
         let call = Call {
             caller: Some(Caller {
-                user: job.started_by.clone(),
+                user: job.started_by.clone().into(),
                 // A new password does not end the job. The planner checks the role.
                 issued_at: i64::MAX,
                 credentials: None,

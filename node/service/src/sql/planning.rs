@@ -6,6 +6,7 @@
 //! planner, so no statement skips these checks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use sql::names::QualifiedName;
@@ -163,7 +164,7 @@ impl Planning {
             step: request.step,
             counts: request.counts.clone(),
             uploads: request.uploads.clone(),
-            ip: caller.ip.clone(),
+            ip: caller.ip,
             traceparent: call.traceparent.clone(),
             claims: caller.claims.clone(),
             time_zone: call.session.zone()?,
@@ -205,7 +206,7 @@ pub struct StatementSession {
     metrics: Arc<Metrics>,
     temporary: Option<Arc<Found<Namespace>>>,
     uploads: Option<Arc<Uploads>>,
-    ip: Option<String>,
+    ip: Option<IpAddr>,
     traceparent: Option<TraceParent>,
     claims: Option<ProviderClaims>,
     backend_pid: i32,
@@ -416,7 +417,7 @@ impl StatementSession {
             namespace: None,
             search_path: &self.search_path,
             now: self.now,
-            ip: self.ip.as_deref(),
+            ip: self.ip,
             traceparent: self.traceparent.as_ref().map_or("", TraceParent::as_str),
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),

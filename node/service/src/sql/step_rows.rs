@@ -13,7 +13,10 @@ use types::value::Value;
 /// Returns the result of one of these statements.
 pub(super) fn answer(statement: &Statement, rows: Vec<Vec<Value>>) -> Answer {
     let columns = step_columns(statement).unwrap_or_default();
-    Answer::Rows(Rows { columns, rows })
+    Answer::Rows(Rows {
+        columns: columns.into(),
+        rows,
+    })
 }
 
 /// Returns the result of SHOW STEPS.

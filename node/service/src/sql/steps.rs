@@ -162,7 +162,7 @@ fn rendered(
     let statement = &cx.statements[at];
     let user = match statement {
         Statement::ExecuteAs(execute) => execute.user(cx.params(at))?,
-        _ => cx.caller()?.user.clone(),
+        _ => cx.caller()?.user.to_string(),
     };
     let answer = step_rows::answer(statement, rows);
     render::result(&answer, statement.tag(), &user, room)

@@ -437,7 +437,8 @@ mod tests {
             columns: vec![
                 ResultColumn::new(names[0], DataType::BigInt),
                 ResultColumn::new(names[1], DataType::Bytes),
-            ],
+            ]
+            .into(),
             rows: vec![
                 vec![Value::BigInt(7), Value::Bytes(vec![0, 255])],
                 vec![Value::Null, Value::Null],

@@ -20,6 +20,7 @@ use std::time::Instant;
 
 use api::results::{EncodedResult, MessageRange, Receipt};
 use bytes::Bytes;
+use smallvec::SmallVec;
 use sql::statement::Isolation;
 use sql::{Rounds, RowLock, Spill, Statement};
 use storage::Snapshot;
@@ -106,7 +107,7 @@ pub(super) struct Planned {
     expectations: Vec<Expectation>,
     commands: Vec<Command>,
     /// For each statement, the number of commands up to and including its own.
-    commands_upto: Vec<usize>,
+    commands_upto: SmallVec<[usize; 4]>,
     /// The results, without the receipt.
     results: Vec<EncodedResult>,
     /// Commands that write EXECUTE AS USER to the audit log. They are kept even if the unit is
@@ -127,11 +128,11 @@ pub(super) struct Planned {
     /// See [`sql::Plan::turns`].
     turns: Vec<(Vec<u8>, bool)>,
     /// The expectations and commands that come first, and are on disk.
-    spill: Option<Spill>,
+    spill: Option<Box<Spill>>,
     /// Set if a large statement must be planned again, and in which way.
     need: Option<Need>,
     /// Set if the unit was planned on a value that is only proposed.
-    conditions: Option<Conditions>,
+    conditions: Option<Box<Conditions>>,
 }
 
 /// Reason why a unit cannot be planned.
@@ -332,7 +333,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             .await
             .map_err(at_first)?;
         let in_memory = (&planned.expectations[..], &planned.commands[..]);
-        let (expectations, numbers) = after_rollback(planned.spill.as_ref(), in_memory);
+        let (expectations, numbers) = after_rollback(planned.spill.as_deref(), in_memory);
         // The expectations include the definitions of the sequences, because the numbers are of no
         // use if a sequence was altered meanwhile.
         self.cx
@@ -409,7 +410,7 @@ impl<'c, 'a> Committer<'c, 'a> {
             state: prediction.clone(),
         };
         let mut planned = self.plan(&view, unit).await.ok()?;
-        planned.conditions = Some(prediction.conditions()?);
+        planned.conditions = Some(Box::new(prediction.conditions()?));
         planned.is_plain_write().then_some(planned)
     }
 
@@ -469,7 +470,10 @@ impl<'c, 'a> Committer<'c, 'a> {
                 Box::pin(count).await.map_err(at_this)?;
             }
             let Evaluated { plan, result } = evaluated;
-            room = room.saturating_sub(json_bytes(&result));
+            let is_last = offset + 1 == unit.statements.len();
+            if !is_last {
+                room = room.saturating_sub(json_bytes(&result));
+            }
             remember(&mut session.copies, &result.copied);
             planned.results.push(result);
             let locked = session.locking.take().map(|locking| locking.take());
@@ -482,7 +486,6 @@ impl<'c, 'a> Committer<'c, 'a> {
             if let Statement::Use(namespace) = statement {
                 session.namespace = Some(namespace.clone());
             }
-            let is_last = offset + 1 == unit.statements.len();
             let has_end = || self.cx.call.session.temporary.is_some() || unit.may_drop_sources();
             let is_needed = !is_last || has_end() || changes.transaction.defers_with(&plan);
             let job = match plan.writes {
@@ -544,7 +547,7 @@ impl<'c, 'a> Committer<'c, 'a> {
         let reads = reads.map_err(at_last)?;
         let tables = self.cx.service.checked(transaction.whole_tables(None));
         planned.whole_tables.extend(tables.map_err(at_last)?);
-        planned.spill = transaction.spilled().cloned();
+        planned.spill = transaction.spilled().cloned().map(Box::new);
         (planned.expectations, planned.commands) = transaction.into_parts();
         planned.expectations.extend(reads);
         Ok(())
@@ -569,9 +572,9 @@ impl<'c, 'a> Committer<'c, 'a> {
             }
         }
         Ok(Envelope {
-            request_id: Bytes::copy_from_slice(&self.cx.call.request),
+            request_id: Bytes::from_owner(self.cx.call.request),
             term,
-            actor: self.cx.caller()?.user.clone(),
+            actor: self.cx.caller()?.user.to_string(),
             expectations: std::mem::take(&mut planned.expectations),
             commands,
             idempotency,
@@ -580,11 +583,11 @@ impl<'c, 'a> Committer<'c, 'a> {
     }
 
     /// Returns the results of a committed unit. The last one has the receipt.
-    fn with_receipt(
+    fn with_receipt<'m>(
         &self,
         results: Vec<EncodedResult>,
         index: LogIndex,
-        messages: &[AppendedRange],
+        messages: impl IntoIterator<Item = &'m AppendedRange>,
     ) -> Result<Vec<StatementResult>> {
         let receipt = self.cx.service.receipt(index, messages)?;
         let result = |set| StatementResult::new(set, index);
@@ -599,17 +602,22 @@ impl<'c, 'a> Committer<'c, 'a> {
 impl SqlService {
     /// Returns the receipt of an envelope with the names of the topics. Dropped topics are left
     /// out.
-    pub(super) fn receipt(&self, index: LogIndex, messages: &[AppendedRange]) -> Result<Receipt> {
-        if messages.is_empty() {
+    pub(super) fn receipt<'m>(
+        &self,
+        index: LogIndex,
+        messages: impl IntoIterator<Item = &'m AppendedRange>,
+    ) -> Result<Receipt> {
+        // Each command has ranges of its own.
+        let mut merged = Vec::new();
+        AppendedRange::merge(&mut merged, messages);
+        if merged.is_empty() {
             return Ok(Receipt {
                 index,
                 messages: Vec::new(),
             });
         }
         let view = self.consensus.local_view();
-        // The stored result of a repeated request has a range for each command, so merge them.
-        let mut merged = Vec::new();
-        AppendedRange::merge(&mut merged, messages);
+
         let mut ranges = Vec::with_capacity(merged.len());
         for range in &merged {
             let topic = self.catalog.topic_by_id(&*view.state, range.topic_id);
@@ -647,15 +655,13 @@ fn may_check_and_write(statement: &Statement) -> bool {
     matches!(statement, Do(_) | Merge(_) | With(_))
 }
 
-/// Returns all messages of an envelope. Consecutive ranges are merged.
-pub(super) fn appended(results: &[CommandResult]) -> Vec<AppendedRange> {
+/// Returns all messages of an envelope.
+pub(super) fn appended(results: &[CommandResult]) -> impl Iterator<Item = &AppendedRange> {
     let written = results.iter().filter_map(|result| match result {
         CommandResult::Written(ranges) => Some(ranges),
         _ => None,
     });
-    let mut merged = Vec::new();
-    AppendedRange::merge(&mut merged, written.flatten());
-    merged
+    written.flatten()
 }
 
 fn conflict() -> Error {

@@ -246,7 +246,7 @@ impl TopicService {
                 staged: None,
                 request_id: Bytes::copy_from_slice(&call.request),
                 term,
-                actor: call.caller()?.user.clone(),
+                actor: call.caller()?.user.to_string(),
                 expectations: self.consumer_expectations(call, &topic)?,
                 commands: vec![Command::from(build(&topic)?)],
                 idempotency: idempotency_of(call, &reply.body.json()),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::encoded::EncodedJson;
 use api::headers::Consistency;
 use api::paths;
 use api::topics::{
@@ -21,7 +22,7 @@ use super::acks::{Ack, AckAndClaim};
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
-use super::render::Format;
+use super::render::{Format, Lease};
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::limits::{
@@ -222,9 +223,9 @@ impl TopicService {
             topic: request.topic_id,
         };
         let reading = self.read(&read, call).await?;
-        let body = self.render(&reading, format)?;
-        self.metrics.delivered(body.messages.len());
-        Reply::json(&body, reading.view.index)
+        let body = self.render(&reading, format, None)?;
+        self.metrics.delivered(reading.messages.len());
+        Ok(Reply::ok(body.into_string(), reading.view.index))
     }
 
     /// Reads the messages that the leader has granted. Releases them if the client does not receive
@@ -254,7 +255,7 @@ impl TopicService {
         let body = self.read_granted((view, topic), (grant, lease), format)?;
         Ok(Reply {
             undelivered: granted.undelivered,
-            ..Reply::json(&body, index)?
+            ..Reply::ok(body.into_string(), index)
         })
     }
 
@@ -264,7 +265,7 @@ impl TopicService {
         (view, topic): (View, Arc<Topic>),
         (grant, lease): (GrantWire, &ReleaseRequest),
         format: Format<'_>,
-    ) -> Result<ConsumeResponse> {
+    ) -> Result<EncodedJson> {
         let group = (topic.id, lease.group.as_str());
         let fetched = fetch::fetch_granted(&*view.state, group, &grant.grant(), usize::MAX);
         let (messages, _) = self.consensus.stored(fetched)?;
@@ -279,13 +280,13 @@ impl TopicService {
             has_more: grant.has_more,
             view,
         };
-        let rendered = self.render(&reading, format)?;
-        self.metrics.delivered(rendered.messages.len());
-        Ok(ConsumeResponse {
-            lease_id: Some(grant.lease_id),
-            lease_expires_ms: Some(unix_ms(self.consensus.raft()) + grant.remaining_ms),
-            ..rendered
-        })
+        let lease = Lease {
+            id: &grant.lease_id,
+            expires_ms: unix_ms(self.consensus.raft()) + grant.remaining_ms,
+        };
+        let rendered = self.render(&reading, format, Some(lease))?;
+        self.metrics.delivered(reading.messages.len());
+        Ok(rendered)
     }
 
     async fn latest_offsets(

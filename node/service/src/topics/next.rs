@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use api::encoded::EncodedJson;
 use api::sql::NextMessages;
-use api::topics::ConsumeResponse;
 use prost::Message;
 use sql::Spill;
 use types::Result;
@@ -23,7 +23,7 @@ use super::render::Format;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
 use crate::limits::ENVELOPE_MAX_BYTES;
-use crate::requests::call::{Call, CallFailure, json_bytes};
+use crate::requests::call::{Call, CallFailure};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///
@@ -60,7 +60,7 @@ impl TopicService {
     /// an acknowledgement. Also returns the messages that the claim has got.
     pub async fn propose_with_next(
         &self,
-        spill: Option<Spill>,
+        spill: Option<Box<Spill>>,
         mut envelope: Envelope,
         next: Option<&ClaimRequest>,
         call: &Call,
@@ -134,7 +134,7 @@ impl TopicService {
         Claimed { reply, held }: Claimed,
         (next, types_for): (&NextMessages, Option<&str>),
         room: usize,
-    ) -> Option<(ConsumeResponse, Held)> {
+    ) -> Option<(EncodedJson, Held)> {
         let (view, held) = (self.consensus.local_view(), held?);
         let topic = self.topic_by_id(&view, held.lease.topic_id, "").ok()?;
         let format = Format {
@@ -143,6 +143,6 @@ impl TopicService {
         };
         let granted = (reply.grant?, &held.lease);
         let messages = self.read_granted((view, topic), granted, format).ok()?;
-        (json_bytes(&messages) <= room).then_some((messages, held))
+        (messages.get().len() <= room).then_some((messages, held))
     }
 }

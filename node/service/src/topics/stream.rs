@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use api::topics::Message;
 use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
@@ -16,7 +15,6 @@ use utoipa::IntoParams;
 use super::TopicService;
 use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
-use super::render::Format;
 use super::wire::Start;
 use crate::capacity::share::{NoShare, Share};
 use crate::limits::{STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
@@ -93,7 +91,7 @@ pub struct MessageStream {
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
-    ready: VecDeque<Message>,
+    ready: VecDeque<(u64, String)>,
     /// Changes of the topic.
     changes: watch::Receiver<LogIndex>,
     _place: Share<String>,
@@ -139,7 +137,7 @@ impl TopicService {
             founding: foundings.last().copied(),
             next: reading.next_offset,
             opened_at: reading.view.index,
-            ready: self.render(&reading, Format::default())?.messages.into(),
+            ready: self.render_each(&reading)?.into(),
             call,
             changes: self.consensus.topic_watch(reading.topic.id, None),
             _place: place,
@@ -164,7 +162,7 @@ impl TopicService {
     /// Takes a place for an open stream of the caller.
     pub(super) fn stream_place(&self, call: &Call) -> Result<Share<String>> {
         let user = call.caller()?.user.clone();
-        self.streams.take(user).map_err(|none| match none {
+        self.streams.take(user.into()).map_err(|none| match none {
             NoShare::AllTaken => Error::new(
                 ErrorCode::Overloaded,
                 "this node has too many open streams; try again later",
@@ -191,10 +189,10 @@ impl TopicService {
 
 impl MessageStream {
     /// Returns the id of a message's event. A client can resume the stream with it.
-    pub fn event_id(&self, message: &Message) -> String {
+    fn event_id(&self, offset: u64) -> String {
         let id = EventId {
-            partition: message.partition_id,
-            offset: message.offset,
+            partition: self.first.partition,
+            offset,
             topic: self.topic_in_ids,
             founding: self.founding,
         };
@@ -206,14 +204,17 @@ impl MessageStream {
         self.opened_at
     }
 
-    /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
+    /// Waits for the next message, and returns the id of its event and its JSON.
+    ///
+    /// # Errors
+    /// NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
     /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
     /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
-    pub async fn next(&mut self) -> Result<Message> {
+    pub async fn next(&mut self) -> Result<(String, String)> {
         loop {
-            if let Some(message) = self.ready.pop_front() {
+            if let Some((offset, json)) = self.ready.pop_front() {
                 self.service.metrics.delivered(1);
-                return Ok(message);
+                return Ok((self.event_id(offset), json));
             }
             self.changes.borrow_and_update();
             let has_more = self.read()?;
@@ -249,8 +250,7 @@ impl MessageStream {
             .accounts
             .visible(&view, self.call.caller()?, &topic)??;
         let reading = service.take(first, &visible, topic, self.next, tail, view)?;
-        self.ready
-            .extend(service.render(&reading, Format::default())?.messages);
+        self.ready.extend(service.render_each(&reading)?);
         self.next = reading.next_offset;
         Ok(reading.has_more)
     }

@@ -57,7 +57,7 @@ fn used(growth: i64, temporary: Option<TableId>) -> CommandKind {
 }
 
 fn row(table: TableId, owner: Option<&str>, id: i32) -> Vec<u8> {
-    rows::row(table, owner, [&Value::Int(id)])
+    rows::row(table, owner, [&Value::Int(id)]).into()
 }
 
 fn assert_counted(batch: &Batch) {
@@ -86,7 +86,7 @@ fn counts_of_bytes_follow_writes_at_every_position_of_the_cursor() {
         }
         let (records, bytes) = (2, 1000);
         let step = CommandKind::CountBytes(CountBytes { records, bytes });
-        apply(&mut batch, vec![change(keys::limit(), Some(0))]);
+        apply(&mut batch, vec![change(keys::limit().into(), Some(0))]);
         apply(&mut batch, vec![step.clone(); steps]);
         for command in [
             change(row(1, ann, 1), Some(50)),
@@ -111,7 +111,10 @@ fn counts_of_bytes_follow_writes_at_every_position_of_the_cursor() {
 fn only_an_envelope_that_grows_beyond_the_limit_of_bytes_is_refused() {
     let mut batch = Batch::new(MemoryEngine::new().snapshot());
     let step = CommandKind::CountBytes(CountBytes::STEP);
-    apply(&mut batch, vec![change(keys::limit(), Some(0)), step]);
+    apply(
+        &mut batch,
+        vec![change(keys::limit().into(), Some(0)), step],
+    );
     let mut fits = |commands| matches!(apply(&mut batch, commands), Outcome::Applied(_));
     assert!(!fits(vec![used(60, Some(9)), used(41, None)]));
     assert!(fits(vec![used(100, Some(9))]));

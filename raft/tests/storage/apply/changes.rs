@@ -11,7 +11,7 @@ use super::*;
 const TABLE: u32 = 7;
 
 fn key(owner: &str) -> Vec<u8> {
-    rows::row(TABLE, Some(owner), [&Value::Int(1)])
+    rows::row(TABLE, Some(owner), [&Value::Int(1)]).into()
 }
 
 fn followed() -> State {

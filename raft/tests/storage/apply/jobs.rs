@@ -21,7 +21,7 @@ fn rows(count: u64) -> State {
 }
 
 fn index_key(kind: Kind, id: u8) -> Vec<u8> {
-    [kind.prefix(), vec![id]].concat()
+    [kind.prefix(), vec![id].into()].concat()
 }
 
 /// The entry of the first version of a row.

@@ -302,14 +302,16 @@ impl Model {
             (CommandKind::Audit(audit), CommandResult::Done) => {
                 let at = next.take();
                 let key = catalog::audit(audit.section(), at.index, at.ordinal);
-                self.records.insert(key, audit.record.to_vec());
+                self.records.insert(key.into(), audit.record.to_vec());
             }
             (CommandKind::RegisterNode(register), CommandResult::NodeRegistered(id)) => {
                 assert_eq!(self.node_id_for(register), Some(*id));
                 let nonce = &register.nonce;
-                self.records.insert(catalog::node(*id), nonce.to_vec());
+                self.records
+                    .insert(catalog::node(*id).into(), nonce.to_vec());
                 let number = id.to_be_bytes().to_vec();
-                self.records.insert(catalog::node_nonce(nonce), number);
+                self.records
+                    .insert(catalog::node_nonce(nonce).into(), number);
             }
             (CommandKind::ClearTopic(clear), CommandResult::Done) => {
                 for partition in 0..clear.partitions {
@@ -369,7 +371,7 @@ impl Model {
     /// The id that a node gets. None if the request must be refused.
     fn node_id_for(&self, register: &RegisterNode) -> Option<u64> {
         let number = |bytes: &Vec<u8>| u64::from_be_bytes(bytes[..].try_into().unwrap());
-        if let Some(given) = self.records.get(&catalog::node_nonce(&register.nonce)) {
+        if let Some(given) = self.records.get(&*catalog::node_nonce(&register.nonce)) {
             return Some(number(given));
         }
         let nonces = self.records.iter();

@@ -270,7 +270,7 @@ fn expectation(condition: &Condition, model: &Model) -> Expectation {
     let prefix = rows::table_prefix(condition.row.table);
     let versions: Vec<Version> = model
         .records
-        .range(prefix.clone()..)
+        .range(prefix.to_vec()..)
         .take_while(|(key, _)| key.starts_with(&prefix))
         .map(|(_, value)| Version::split(value).unwrap().0)
         .collect();
@@ -307,7 +307,7 @@ fn expectation(condition: &Condition, model: &Model) -> Expectation {
 
 impl Row {
     fn key(self) -> Vec<u8> {
-        rows::row(self.table, OWNERS[self.owner], [&Value::Int(self.number)])
+        rows::row(self.table, OWNERS[self.owner], [&Value::Int(self.number)]).into()
     }
 
     /// The change that writes this row, or deletes it if `value` is None. Its event has the value
@@ -365,22 +365,22 @@ fn command(step: &Step, model: &Model, state: &dyn Read) -> Command {
                 rows.iter().filter_map(|row| row.change(Some(value), model)),
             )
         }
-        Step::CreateTable(table) => write(vec![], define(catalog::table(table), b"{}")),
+        Step::CreateTable(table) => write(vec![], define(catalog::table(table).into(), b"{}")),
         Step::DropTable(table) => {
-            let gone = define(catalog::table(table), b"").map(|change| Change {
+            let gone = define(catalog::table(table).into(), b"").map(|change| Change {
                 after: None,
                 ..change
             });
-            write(vec![rows::table_prefix(table)], gone)
+            write(vec![rows::table_prefix(table).into()], gone)
         }
-        Step::CreateTopic(topic) => write(vec![], define(catalog::topic(topic), b"{}")),
+        Step::CreateTopic(topic) => write(vec![], define(catalog::topic(topic).into(), b"{}")),
         Step::DropTopic(topic) => {
-            let gone = define(catalog::topic(topic), b"").map(|change| Change {
+            let gone = define(catalog::topic(topic).into(), b"").map(|change| Change {
                 after: None,
                 ..change
             });
-            let mut prefixes = keys::all_prefixes(topic).to_vec();
-            prefixes.push(storage::keys::meta::last_owned_prefix(topic));
+            let mut prefixes = keys::all_prefixes(topic).map(Vec::from).to_vec();
+            prefixes.push(storage::keys::meta::last_owned_prefix(topic).into());
             write(prefixes, gone)
         }
         Step::Retain {

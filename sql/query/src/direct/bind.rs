@@ -102,7 +102,7 @@ impl QueryEngine {
             && let Some(program) = self.program(read, query, session, params)?
             && self.may_select(read, session, &program.tables)?
         {
-            return Ok(Some(program.columns.clone()));
+            return Ok(Some(program.columns.to_vec()));
         }
         Ok(None)
     }
@@ -183,7 +183,7 @@ impl QueryEngine {
             slots: drafter.slots,
             constants,
             block,
-            columns: result_columns(&plan, query),
+            columns: result_columns(&plan, query).into(),
             is_slow: binding.is_slow.get(),
         })
     }

@@ -1,6 +1,7 @@
 //! Caches what the binder has derived from a query, for as long as the definitions that it has read
 //! are unchanged.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -160,7 +161,7 @@ impl<T: Send + Sync + 'static> Kept<T> {
 
 fn are_current(definitions: &Definitions, read: &dyn Read) -> storage::Result<bool> {
     for (key, stored) in definitions {
-        if read.get(key)? != *stored {
+        if read.lookup(key)?.as_deref() != stored.as_deref() {
             return Ok(false);
         }
     }
@@ -190,12 +191,12 @@ impl Recorder {
 }
 
 impl Read for Recorder {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        let stored = self.read.get(key);
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        let stored = self.read.lookup(key);
         match &stored {
             Ok(stored) => {
                 let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-                seen.insert(key.to_vec(), stored.clone());
+                seen.insert(key.to_vec(), stored.as_deref().map(<[u8]>::to_vec));
             }
             Err(_) => self.is_incomplete.store(true, Ordering::Relaxed),
         }

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{FieldRef, SchemaRef};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use sql_catalog::answer::ResultColumn;
+use sql_catalog::answer::Columns;
 use storage::Direction;
 use types::schema::Table;
 
@@ -30,7 +30,7 @@ pub struct Program {
     /// The expressions that depend only on slots. They fail even if the query finds no rows.
     pub constants: Vec<(Id, Compiled)>,
     pub block: Block,
-    pub columns: Vec<ResultColumn>,
+    pub columns: Columns,
     /// True if the query calls a function that must not run on a thread that requests share.
     pub is_slow: bool,
 }

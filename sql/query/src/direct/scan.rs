@@ -15,7 +15,7 @@ use sql_functions::postgres::external;
 use sql_functions::values::convert::{self, ColumnBuilder};
 use sql_functions::values::lists;
 use storage::keys::{Kind, encoding};
-use storage::{Direction, KeyRange, Pair, Snapshot};
+use storage::{Direction, Key, KeyRange, Pair, Snapshot};
 use types::schema::Table;
 use types::value::Value;
 
@@ -100,7 +100,7 @@ impl<'a> Cursor<'a> {
             let key = self.key(prefix, frame, batch, row)?;
             return match (key, prefix.direction) {
                 (None, _) => Ok(()),
-                (Some(key), None) => match self.read.get(&key).map_err(storage_error)? {
+                (Some(key), None) => match self.read.lookup(&key).map_err(storage_error)? {
                     Some(stored) => self.add(&key, &stored),
                     None => Ok(()),
                 },
@@ -229,7 +229,7 @@ impl<'a> Cursor<'a> {
                 continue;
             }
             let key = row_key_of_entry(table, &key, &value).map_err(storage_error)?;
-            match self.read.get(&key).map_err(storage_error)? {
+            match self.read.lookup(&key).map_err(storage_error)? {
                 Some(stored) => self.add(&key, &stored)?,
                 // DataFusion reports the damaged index.
                 None => return give_up(),
@@ -245,7 +245,7 @@ impl<'a> Cursor<'a> {
         frame: &Frame<'_>,
         batch: &Batch,
         row: usize,
-    ) -> Result<Option<Vec<u8>>> {
+    ) -> Result<Option<Key>> {
         let keys = &self.scan.keys;
         let index = prefix.index.map(|at| &keys.indexes[at]);
         let mut key = lookups::prefix(&self.reader.access, index);

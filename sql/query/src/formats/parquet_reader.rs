@@ -436,7 +436,8 @@ mod tests {
         let (mut values, mut nulls) = (Vec::new(), Vec::new());
         let mut add = |of: DataType, value: Value| {
             let name = format!("c{}", rows.columns.len());
-            rows.columns.push(ResultColumn::new(name, of));
+            rows.columns
+                .change(|columns| columns.push(ResultColumn::new(name, of)));
             values.push(value);
             nulls.push(Value::Null);
         };
@@ -473,7 +474,7 @@ mod tests {
     async fn many_rows_stay_in_order() {
         let ids = (0..1_050).map(|id| vec![Value::Int(id)]);
         let mut rows = Rows {
-            columns: vec![ResultColumn::new("id", DataType::Int)],
+            columns: vec![ResultColumn::new("id", DataType::Int)].into(),
             rows: ids.collect(),
         };
         let reader = written(&rows).await;

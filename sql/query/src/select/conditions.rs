@@ -1,19 +1,23 @@
 //! Conditions that compare the columns of a table with constants, such as `owner = $1 AND id > 5`.
 //! [`super::lookup`] and [`crate::writes::scan`] evaluate them without DataFusion.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::slice::from_ref;
 
 use datafusion::common::Column as ColumnRef;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{BinaryExpr, Expr as Filter, Operator};
+use smallvec::{SmallVec, smallvec};
 use sql_catalog::session::Param;
 use sql_catalog::work;
 use sql_functions::time_zone;
 use sql_functions::values::{cast, convert};
-use sql_syntax::names::fold;
+use sql_syntax::names::folded;
 use sqlparser::ast::{
     BinaryOperator, CastKind, DataType as SqlType, Expr, UnaryOperator, Value as Literal,
 };
+use storage::Key;
 use storage::keys::encoding::put_value;
 use types::Result;
 use types::enum_type::EnumType;
@@ -39,6 +43,11 @@ const KEYS_PER_STEP: usize = 64;
 /// Size of the texts that are compared in a step.
 const BYTES_PER_STEP: usize = 1 << 10;
 
+/// Most conditions have one value, and most statements one key.
+type Values = SmallVec<[Value; 1]>;
+/// See [`Values`].
+pub type Keys = SmallVec<[Key; 1]>;
+
 /// A condition on one column.
 #[derive(Clone)]
 pub struct Condition<'a> {
@@ -50,9 +59,9 @@ pub struct Condition<'a> {
     /// `IS NULL` has no values and the operator `IsNotDistinctFrom`, and `IS NOT NULL` the opposite
     /// one.
     op: Operator,
-    values: Vec<Value>,
+    values: Values,
     /// The values as keys, which sort like the values.
-    keys: Vec<Vec<u8>>,
+    keys: Keys,
 }
 
 impl<'a> Condition<'a> {
@@ -62,7 +71,7 @@ impl<'a> Condition<'a> {
         table: &'a Table,
         column: &'a Column,
         op: Operator,
-        values: Vec<Value>,
+        values: Values,
     ) -> Option<Condition<'a>> {
         use Operator::{Gt, GtEq, Lt, LtEq};
         let at = table.columns.iter().position(|of| of.id == column.id)?;
@@ -94,7 +103,7 @@ impl<'a> Condition<'a> {
     }
 
     /// Returns the keys of the values for which the condition is true, if it lists them.
-    fn listed_keys(&self) -> Option<&[Vec<u8>]> {
+    fn listed_keys(&self) -> Option<&[Key]> {
         (self.op == Operator::Eq).then_some(self.keys.as_slice())
     }
 
@@ -142,7 +151,7 @@ pub fn all_hold(conditions: &[Condition<'_>], values: &[Value]) -> Result<bool> 
 }
 
 /// Returns true if the comparison of a value with one of these keys is true.
-fn compares(value: &Value, op: Operator, keys: &[Vec<u8>]) -> bool {
+fn compares(value: &Value, op: Operator, keys: &[Key]) -> bool {
     match op {
         Operator::IsNotDistinctFrom => value.is_null(),
         Operator::IsDistinctFrom => !value.is_null(),
@@ -155,8 +164,8 @@ fn compares(value: &Value, op: Operator, keys: &[Vec<u8>]) -> bool {
 }
 
 /// Returns a value as a key. Keys compare like the values in SQL.
-fn key(value: &Value) -> Vec<u8> {
-    let mut key = Vec::new();
+fn key(value: &Value) -> Key {
+    let mut key = Key::new();
     put_value(&mut key, value);
     key
 }
@@ -178,16 +187,17 @@ fn is_true(op: Operator, order: Ordering) -> bool {
 /// else, or too much. See [`column`] about `qualifier`.
 pub fn conditions<'a>(
     table: &'a Table,
-    qualifier: &[String],
+    qualifier: &[Cow<'_, str>],
     selection: &Expr,
     params: &[Param],
 ) -> Option<Vec<Condition<'a>>> {
     let column = |expr: &Expr| column(table, qualifier, expr);
-    let compare = |column: &'a Column, op: Operator, to: Vec<&Expr>| {
-        let values = to.into_iter().map(|expr| constant(column, expr, params));
+    let compare = |column: &'a Column, op: Operator, to: &[Expr]| {
+        let values = to.iter().map(|expr| constant(column, expr, params));
         Condition::new(table, column, op, values.collect::<Option<_>>()?)
     };
-    let (mut found, mut parts) = (Vec::new(), vec![selection]);
+    let mut found = Vec::new();
+    let mut parts: SmallVec<[&Expr; 8]> = smallvec![selection];
     while let Some(part) = parts.pop() {
         if found.len() >= CONDITIONS_MAX {
             return None;
@@ -214,8 +224,8 @@ pub fn conditions<'a>(
             Expr::BinaryOp { left, op, right } => {
                 let op = comparison(op)?;
                 match (column(left), column(right)) {
-                    (Some(column), None) => compare(column, op, vec![&**right]),
-                    (None, Some(column)) => compare(column, op.swap()?, vec![&**left]),
+                    (Some(column), None) => compare(column, op, from_ref(right)),
+                    (None, Some(column)) => compare(column, op.swap()?, from_ref(left)),
                     _ => None,
                 }
             }
@@ -223,9 +233,7 @@ pub fn conditions<'a>(
                 expr,
                 list,
                 negated: false,
-            } if list.len() <= ROW_KEYS_MAX => {
-                compare(column(expr)?, Operator::Eq, list.iter().collect())
-            }
+            } if list.len() <= ROW_KEYS_MAX => compare(column(expr)?, Operator::Eq, list),
             Expr::AnyOp {
                 left,
                 compare_op: BinaryOperator::Eq,
@@ -243,11 +251,11 @@ pub fn conditions<'a>(
                 high,
             } => {
                 let column = column(expr)?;
-                found.push(compare(column, Operator::GtEq, vec![&**low])?);
-                compare(column, Operator::LtEq, vec![&**high])
+                found.push(compare(column, Operator::GtEq, from_ref(low))?);
+                compare(column, Operator::LtEq, from_ref(high))
             }
-            Expr::IsNull(expr) => compare(column(expr)?, Operator::IsNotDistinctFrom, Vec::new()),
-            Expr::IsNotNull(expr) => compare(column(expr)?, Operator::IsDistinctFrom, Vec::new()),
+            Expr::IsNull(expr) => compare(column(expr)?, Operator::IsNotDistinctFrom, &[]),
+            Expr::IsNotNull(expr) => compare(column(expr)?, Operator::IsDistinctFrom, &[]),
             Expr::UnaryOp {
                 op: UnaryOperator::Not,
                 expr,
@@ -261,7 +269,7 @@ pub fn conditions<'a>(
 
 /// Returns the condition that a BOOLEAN column has this value, as in `WHERE active`.
 fn of_boolean<'a>(table: &'a Table, column: &'a Column, value: bool) -> Option<Condition<'a>> {
-    let values = vec![Value::Boolean(value)];
+    let values = smallvec![Value::Boolean(value)];
     match column.data_type {
         DataType::Boolean => Condition::new(table, column, Operator::Eq, values),
         _ => None,
@@ -287,25 +295,24 @@ fn comparison(op: &BinaryOperator) -> Option<Operator> {
 /// Returns the storage keys of all rows of the owner that can satisfy the conditions, in order.
 /// Returns None unless the conditions list all values of the primary key, as in `id IN (1, 2)`, and
 /// at most [`ROW_KEYS_MAX`].
-pub fn row_keys(access: &RowAccess, conditions: &[Condition<'_>]) -> Option<Vec<Vec<u8>>> {
+pub fn row_keys(access: &RowAccess, conditions: &[Condition<'_>]) -> Option<Keys> {
     let table = access.table();
     if !table.has_primary_key() {
         return None;
     }
-    let mut keys = vec![access.prefix()];
+    let mut keys: Keys = smallvec![access.prefix()];
     for id in &table.primary_key {
         let mut of_column = conditions.iter().filter(|of| of.column.id == *id);
         let values = of_column.find_map(Condition::listed_keys)?;
-        let size = |keys: &[Vec<u8>]| keys.iter().map(Vec::len).sum::<usize>();
+        let size = |keys: &[Key]| keys.iter().map(|key| key.len()).sum::<usize>();
         let copied = size(&keys) * values.len().saturating_sub(1)
             + size(values) * keys.len().saturating_sub(1);
         if keys.len() * values.len() > ROW_KEYS_MAX || copied > ROW_KEYS_MAX_BYTES {
             return None;
         }
-        let mut longer = Vec::with_capacity(keys.len() * values.len());
+        let mut longer = Keys::with_capacity(keys.len() * values.len());
         for key in &keys {
-            let values = values.iter().map(Vec::as_slice);
-            longer.extend(values.map(|value| [key.as_slice(), value].concat()));
+            longer.extend(values.iter().map(|value| key.clone().with(value)));
         }
         keys = longer;
     }
@@ -317,14 +324,14 @@ pub fn row_keys(access: &RowAccess, conditions: &[Condition<'_>]) -> Option<Vec<
 /// Returns the column that `expr` refers to, or None for any other expression. `qualifier` are the
 /// names that can precede a column: the alias of the table, or its namespace and its name. The
 /// first of them can be omitted.
-pub fn column<'a>(table: &'a Table, qualifier: &[String], expr: &Expr) -> Option<&'a Column> {
+pub fn column<'a>(table: &'a Table, qualifier: &[Cow<'_, str>], expr: &Expr) -> Option<&'a Column> {
     match expr {
-        Expr::Identifier(ident) => table.column_named(&fold(ident)),
+        Expr::Identifier(ident) => table.column_named(&folded(ident)),
         Expr::CompoundIdentifier(parts) => {
             let (ident, prefix) = parts.split_last()?;
-            let prefix: Vec<String> = prefix.iter().map(fold).collect();
+            let prefix: SmallVec<[_; 2]> = prefix.iter().map(folded).collect();
             match qualifier.ends_with(&prefix) {
-                true => table.column_named(&fold(ident)),
+                true => table.column_named(&folded(ident)),
                 false => None,
             }
         }
@@ -372,7 +379,7 @@ fn cast_value(column: &Column, value: Value, to: &SqlType) -> Option<Value> {
 
 /// Returns the values in an array parameter, as in `id = ANY ($1)`. Those that are NULL equal no
 /// value and are left out.
-fn elements(column: &Column, array: &Expr, params: &[Param]) -> Option<Vec<Value>> {
+fn elements(column: &Column, array: &Expr, params: &[Param]) -> Option<Values> {
     let Value::Array(mut values) = literal::value(array, params).ok()?? else {
         return None;
     };

@@ -112,7 +112,8 @@ impl QueryEngine {
             columns: vec![
                 ResultColumn::new("plan_type", DataType::Text),
                 ResultColumn::new("plan", DataType::Text),
-            ],
+            ]
+            .into(),
             rows: vec![
                 row("physical_plan", text),
                 row("execution_time", format!("{took_ms:.3} ms")),
@@ -124,7 +125,7 @@ impl QueryEngine {
 /// Returns a plan as the result of EXPLAIN (FORMAT JSON).
 pub fn plan_as_rows(plan: &Json) -> Rows {
     Rows {
-        columns: vec![ResultColumn::new("QUERY PLAN", DataType::Json)],
+        columns: vec![ResultColumn::new("QUERY PLAN", DataType::Json)].into(),
         rows: vec![vec![Value::Json(json!([plan]).to_string())]],
     }
 }

@@ -177,7 +177,7 @@ fn found_rows(
 ) -> Result<Vec<FoundRow>> {
     let added: usize = tables.iter().map(|t| t.key_columns().count()).sum();
     let width = rows.columns.len().saturating_sub(added);
-    rows.columns.truncate(width);
+    rows.columns.change(|columns| columns.truncate(width));
     let mut readers = Vec::with_capacity(tables.len());
     for locked in tables {
         let access = engine.selectable(read, session, &locked.table)?;

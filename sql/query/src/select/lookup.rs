@@ -7,13 +7,13 @@ use sql_catalog::answer::{ResultColumn, Rows};
 use sql_catalog::catalog::{Catalog, Found};
 use sql_catalog::failure::Result;
 use sql_catalog::session::{Param, Session};
+use sql_catalog::temporary::search_path;
 use sql_catalog::work;
-use sql_functions::values::wire_types;
-use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
+use sql_syntax::names::{SYSTEM_NAMESPACE, folded};
+use sqlparser::ast::ObjectNamePart;
 use sqlparser::ast::{ObjectName, Query};
 use storage::Snapshot;
 use types::schema::Table;
-use types::value::Value;
 
 use super::conditions;
 use super::plain_select::{PlainSelect, Selected};
@@ -36,13 +36,13 @@ impl QueryEngine {
             let Some(keys) = conditions::row_keys(&access, &selected.conditions) else {
                 return Ok(None);
             };
-            let columns = columns(access.table(), &selected);
-            let shown = selected.columns.iter().map(|(at, _)| *at);
-            let needed = shown.chain(selected.conditions.iter().map(|of| of.at));
-            let reader = access.reader(&**read)?.only(needed.collect())?;
+            let shape = self.shapes.get(access.table(), &selected)?;
+            let reader = access
+                .reader(&**read)?
+                .with_decoder(Arc::clone(&shape.decoder));
             let (mut rows, mut bytes) = (Vec::new(), 0);
             for key in keys {
-                let Some(stored) = read.get(&key)? else {
+                let Some(stored) = read.lookup(&key)? else {
                     continue;
                 };
                 work::step(1)?;
@@ -56,13 +56,11 @@ impl QueryEngine {
                 }
                 let (_, values) = reader.values(&row)?;
                 if conditions::all_hold(&selected.conditions, &values)? {
-                    let shown = selected.columns.iter().map(|(at, _)| &values[*at]);
-                    // A query can select a large value many times.
-                    work::allocate(shown.clone().map(Value::text_bytes).sum())?;
-                    rows.push(shown.cloned().collect());
+                    rows.push(shape.row(values)?);
                 }
             }
             let rows = selected.limit.cut(rows);
+            let columns = shape.columns.clone();
             Ok(Some(Rows { columns, rows }))
         })
     }
@@ -77,7 +75,9 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<Option<Vec<ResultColumn>>> {
         self.with_lookup(read, query, session, params, |access, selected| {
-            Ok(Some(columns(access.table(), &selected)))
+            Ok(Some(
+                self.shapes.get(access.table(), &selected)?.columns.to_vec(),
+            ))
         })
     }
 
@@ -113,44 +113,33 @@ pub fn table(
     name: &ObjectName,
     session: &Session<'_>,
 ) -> Result<Option<Found<Table>>> {
-    let Some(name) = QualifiedName::of(name) else {
-        return Ok(None);
+    let (namespace, name) = match name.0.as_slice() {
+        [ObjectNamePart::Identifier(name)] => (None, folded(name)),
+        [
+            ObjectNamePart::Identifier(namespace),
+            ObjectNamePart::Identifier(name),
+        ] => (Some(folded(namespace)), folded(name)),
+        _ => return Ok(None),
     };
-    let is_catalog = name.namespace.is_none() && pg_catalog::is_table(&name.name);
-    let (false, Ok(path)) = (is_catalog, session.path_of(&name)) else {
+    let is_catalog = namespace.is_none() && pg_catalog::is_table(&name);
+    let path = search_path(
+        namespace.as_deref(),
+        session.namespaces(),
+        session.temporary_namespace(),
+    );
+    let (false, Ok(path)) = (is_catalog, path) else {
         return Ok(None);
     };
     for namespace in path {
-        if pg_catalog::has_table(namespace, &name.name)
-            || (namespace == SYSTEM_NAMESPACE && table_names().any(|known| known == name.name))
+        if pg_catalog::has_table(namespace, &name)
+            || (namespace == SYSTEM_NAMESPACE && table_names().any(|known| known == name))
         {
             return Ok(None);
         }
-        let found = catalog.table(read.as_ref(), namespace, &name.name)?;
+        let found = catalog.table(read.as_ref(), namespace, &name)?;
         if found.is_some() {
             return Ok(found);
         }
     }
     Ok(None)
-}
-
-fn columns(table: &Table, selected: &Selected<'_>) -> Vec<ResultColumn> {
-    let shown = selected.columns.iter().map(|(at, name)| {
-        let column = &table.columns[*at];
-        let flags = match (table.primary_key.contains(&column.id), column.nullable) {
-            (true, _) => vec!["pk", "nn"],
-            (false, false) => vec!["nn"],
-            (false, true) => Vec::new(),
-        };
-        let result = ResultColumn {
-            is_float: column.is_float,
-            flags,
-            pg_type: wire_types::of_column(column),
-            exact: wire_types::exact(column),
-            enum_type: column.enum_type.clone(),
-            ..ResultColumn::new(name, column.data_type)
-        };
-        result.with_char_length(column.char_length())
-    });
-    shown.collect()
 }

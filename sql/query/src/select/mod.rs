@@ -18,4 +18,5 @@ pub mod new_tables;
 pub mod param_type;
 mod plain_select;
 mod running;
+pub(crate) mod shapes;
 pub mod streamed;

@@ -91,12 +91,17 @@ impl QueryEngine {
             running.await?
         } else {
             let rows = Vec::new();
-            Rows { columns, rows }
+            Rows {
+                columns: columns.into(),
+                rows,
+            }
         };
         // Rows that are inserted later can have other digits, as in PostgreSQL.
-        for at in calculated {
-            rows.columns[at].data_type = DataType::Numeric(None);
-        }
+        rows.columns.change(|columns| {
+            for at in calculated {
+                columns[at].data_type = DataType::Numeric(None);
+            }
+        });
         Ok((rows, declared))
     }
 }

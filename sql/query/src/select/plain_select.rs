@@ -1,8 +1,11 @@
 //! Recognises queries that select columns of one table, and finds these columns. If a query
 //! contains anything that this module does not know, it is left to the planner.
 
+use std::borrow::Cow;
+
+use smallvec::{SmallVec, smallvec};
 use sql_catalog::session::Param;
-use sql_syntax::names::fold;
+use sql_syntax::names::folded;
 use sqlparser::ast::{
     Expr, GroupByExpr, ObjectName, Query, Select, SelectFlavor, SelectItem,
     SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableFactor, TableWithJoins,
@@ -24,10 +27,13 @@ pub struct PlainSelect<'a> {
     has_locks: bool,
 }
 
+/// Columns of a table, with their positions and their names in a result.
+pub type Shown<'a> = SmallVec<[(usize, Cow<'a, str>); 12]>;
+
 /// The columns and rows that a read by key selects.
 pub struct Selected<'a> {
-    /// Columns of the table, with their positions and their names in the result.
-    pub columns: Vec<(usize, String)>,
+    /// The columns of the result.
+    pub columns: Shown<'a>,
     /// All of them must be true.
     pub conditions: Vec<Condition<'a>>,
     /// LIMIT and OFFSET.
@@ -107,10 +113,10 @@ impl<'a> PlainSelect<'a> {
 
     /// Finds the columns of the query in its table. Returns None unless the query only compares
     /// columns with constants, among them all columns of the primary key.
-    pub fn selected<'t>(&self, table: &'t Table, params: &[Param]) -> Option<Selected<'t>> {
+    pub fn selected(&self, table: &'a Table, params: &[Param]) -> Option<Selected<'a>> {
         // If a table has an alias, its name cannot qualify columns.
         let qualifier = match self.alias {
-            Some(alias) => vec![fold(&alias.name)],
+            Some(alias) => smallvec![folded(&alias.name)],
             None => names(self.name)?,
         };
         let selection = self.select.selection.as_ref()?;
@@ -159,32 +165,38 @@ fn is_plain(select: &Select) -> bool {
         && select.flavor == SelectFlavor::Standard
 }
 
-fn names(name: &ObjectName) -> Option<Vec<String>> {
+fn names(name: &ObjectName) -> Option<SmallVec<[Cow<'_, str>; 2]>> {
     let parts = name.0.iter();
-    parts.map(|part| part.as_ident().map(fold)).collect()
+    parts.map(|part| part.as_ident().map(folded)).collect()
 }
 
 /// Returns the columns of a result. Returns None if one of them is not a plain column, or if two
 /// have the same name.
-fn columns(
-    items: &[SelectItem],
-    table: &Table,
-    qualifier: &[String],
-) -> Option<Vec<(usize, String)>> {
-    let mut columns: Vec<(usize, String)> = Vec::new();
+fn columns<'a>(
+    items: &'a [SelectItem],
+    table: &'a Table,
+    qualifier: &[Cow<'_, str>],
+) -> Option<Shown<'a>> {
+    let mut columns = Shown::new();
     for item in items {
         let (expr, alias) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, None),
             SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
             item if columns.is_empty() && is_wildcard(item, qualifier) => {
-                columns.extend(table.columns.iter().map(|of| of.name.clone()).enumerate());
+                columns.extend(
+                    table
+                        .columns
+                        .iter()
+                        .map(|column| Cow::from(&column.name))
+                        .enumerate(),
+                );
                 continue;
             }
             _ => return None,
         };
         let column = conditions::column(table, qualifier, expr)?;
         let at = table.columns.iter().position(|of| of.id == column.id)?;
-        let name = alias.map_or_else(|| column.name.clone(), fold);
+        let name = alias.map_or_else(|| Cow::from(&column.name), folded);
         if columns.iter().any(|(_, other)| *other == name) {
             return None;
         }
@@ -194,7 +206,7 @@ fn columns(
 }
 
 /// Returns true for `*` and `t.*`.
-fn is_wildcard(item: &SelectItem, qualifier: &[String]) -> bool {
+fn is_wildcard(item: &SelectItem, qualifier: &[Cow<'_, str>]) -> bool {
     let options = match item {
         SelectItem::Wildcard(options) => options,
         SelectItem::QualifiedWildcard(

@@ -76,7 +76,7 @@ impl RowStream {
     /// # Errors
     /// Never, because the values have the types of their columns.
     pub fn of(rows: &Rows) -> Result<RowStream> {
-        let columns = shown(rows.columns.clone());
+        let columns = shown(rows.columns.to_vec());
         let fields = columns.iter().map(|column| {
             let arrow = convert::arrow_type(column.data_type);
             result_field(column, &arrow)
@@ -353,7 +353,7 @@ mod tests {
         const LENGTH: usize = 1_000_000;
         let column = ResultColumn::new("c", DataType::Text);
         let rows = Rows {
-            columns: vec![column.with_char_length(u32::try_from(LENGTH).ok())],
+            columns: vec![column.with_char_length(u32::try_from(LENGTH).ok())].into(),
             rows: vec![vec![Value::Text("a".to_owned())]; 500],
         };
         let mut stream = RowStream::of(&rows).unwrap();
@@ -369,7 +369,8 @@ mod tests {
             columns: vec![
                 ResultColumn::new("n", DataType::SmallInt),
                 ResultColumn::new("id", DataType::Uuid),
-            ],
+            ]
+            .into(),
             rows: vec![
                 vec![Value::SmallInt(-3), Value::Uuid([1; 16])],
                 vec![Value::Null, Value::Null],

@@ -141,7 +141,7 @@ impl Schedules {
             batch.rows.extend(row);
         }
         if let Some(start) = rest {
-            part.range.start = start;
+            part.range.start = start.into();
             self.parts.push_front(part);
         }
         Ok(Some(batch))

@@ -6,7 +6,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Sort as Term;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
-use storage::{Direction, KeyRange};
+use storage::{Direction, Key, KeyRange};
 use types::schema::{KeyOrder, Table};
 use types::value::{DataType, Value};
 
@@ -343,7 +343,7 @@ impl Sorted {
         match self.nulls_first {
             Some(first) => {
                 let (part, direction) = (&lookup.parts[lookup.listed], self.direction());
-                let run = |prefix: &Vec<u8>| Span {
+                let run = |prefix: &Key| Span {
                     direction,
                     ..Span::rows(apart(prefix, part, first))
                 };

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use datafusion::logical_expr::Expr;
-use storage::KeyRange;
 use storage::keys::{Kind, encoding, rows};
+use storage::{Key, KeyRange};
 use types::schema::KeyOrder;
 use types::value::Value;
 
@@ -22,7 +22,7 @@ const POINTS_MAX: usize = 16;
 #[derive(Default)]
 pub struct PartBounds {
     /// For each filter that lists values, their sorted encodings.
-    lists: Vec<Vec<Vec<u8>>>,
+    lists: Vec<Vec<Key>>,
     limits: Vec<Allowed>,
 }
 
@@ -39,9 +39,9 @@ impl PartBounds {
                 Allowed::OneOf(values) => {
                     let list = values.into_iter().map(|value| match value {
                         Value::Bytes(key) if part.is_whole_key => key,
-                        value => with_value(&[], &value, part.order),
+                        value => with_value(&[], &value, part.order).into(),
                     });
-                    let mut list: Vec<Vec<u8>> = list.collect();
+                    let mut list: Vec<Key> = list.map(Key::from).collect();
                     list.sort_unstable();
                     list.dedup();
                     here.lists.push(list);
@@ -66,7 +66,7 @@ pub struct Lookup<'a> {
     pub index: Option<&'a IndexKeys>,
     pub parts: &'a [KeyPart],
     /// The beginning of a key for each combination of the listed values, in ascending order.
-    pub prefixes: Vec<Vec<u8>>,
+    pub prefixes: Vec<Key>,
     /// Number of leading parts whose values are listed.
     pub listed: usize,
     /// Number of leading parts that have only one value.
@@ -102,7 +102,7 @@ impl<'a> Lookup<'a> {
         for (at, part) in parts.iter().enumerate() {
             let lists = || bounds.iter().flat_map(move |of| &of[at].lists);
             let (count, bytes) = (lookup.prefixes.len(), total_bytes(&lookup.prefixes));
-            let fits = |list: &&Vec<Vec<u8>>| {
+            let fits = |list: &&Vec<Key>| {
                 let product = count.saturating_mul(list.len());
                 product <= most
                     && product <= RANGES_MAX.max(count).max(list.len())
@@ -120,17 +120,13 @@ impl<'a> Lookup<'a> {
                 lookup.is_unique = false;
                 break;
             };
-            let is_in_all = |value: &&Vec<u8>| lists().all(|of| of.binary_search(value).is_ok());
-            let values: Vec<&Vec<u8>> = shortest.iter().filter(is_in_all).collect();
+            let is_in_all = |value: &&Key| lists().all(|of| of.binary_search(value).is_ok());
+            let values: Vec<&Key> = shortest.iter().filter(is_in_all).collect();
             let null = with_value(&[], &Value::Null, part.order);
             lookup.is_unique &= !values.contains(&&null);
             let mut longer = Vec::with_capacity(count * values.len());
             for prefix in &lookup.prefixes {
-                longer.extend(
-                    values
-                        .iter()
-                        .map(|value| [&prefix[..], &value[..]].concat()),
-                );
+                longer.extend(values.iter().map(|value| prefix.clone().with(value)));
             }
             lookup.prefixes = longer;
             lookup.listed += 1;
@@ -256,12 +252,12 @@ impl<'a> Lookup<'a> {
 }
 
 /// Returns the size of some keys together.
-fn total_bytes(keys: &[Vec<u8>]) -> usize {
-    keys.iter().map(Vec::len).sum()
+fn total_bytes(keys: &[Key]) -> usize {
+    keys.iter().map(|key| key.len()).sum()
 }
 
 /// Returns the prefix of the keys of the owner's rows, or of their entries in an index.
-pub fn prefix(access: &RowAccess, index: Option<&IndexKeys>) -> Vec<u8> {
+pub fn prefix(access: &RowAccess, index: Option<&IndexKeys>) -> Key {
     let Some(index) = index else {
         return access.prefix();
     };
@@ -274,10 +270,10 @@ pub fn prefix(access: &RowAccess, index: Option<&IndexKeys>) -> Vec<u8> {
 }
 
 /// Returns the key `prefix` with `value` appended to it.
-pub fn with_value(prefix: &[u8], value: &Value, order: KeyOrder) -> Vec<u8> {
+pub fn with_value(prefix: &[u8], value: &Value, order: KeyOrder) -> Key {
     let mut key = prefix.to_vec();
     encoding::put_ordered(&mut key, value, order);
-    key
+    key.into()
 }
 
 /// Returns the keys that start with `prefix` and whose next value is within all `limits`, or None
@@ -316,7 +312,7 @@ fn range(prefix: &[u8], order: KeyOrder, limits: &[Allowed]) -> Option<KeyRange>
 }
 
 /// Returns the earlier one of two ends of ranges.
-fn earlier(a: Option<Vec<u8>>, b: Option<Vec<u8>>) -> Option<Vec<u8>> {
+fn earlier(a: Option<Key>, b: Option<Key>) -> Option<Key> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, b) => a.or(b),

@@ -41,7 +41,7 @@ impl KeyCursor {
         KeyCursor {
             walk: Walk::new(Span::rows(access_paths::ranges(plain))),
             searches: path.0.iter().filter_map(SearchCursor::new).collect(),
-            prefix: access.prefix(),
+            prefix: access.prefix().into(),
             allowed: 0,
             is_search: path.is_search(),
             found: Vec::new(),
@@ -65,7 +65,7 @@ impl KeyCursor {
         self.walk.visit(read, left, &mut |key, stored| {
             self.found.push(match Kind::of(key) {
                 Some(Kind::Row) => key.to_vec(),
-                _ => row_key_of_entry(table, key, stored)?,
+                _ => row_key_of_entry(table, key, stored)?.into(),
             });
             Ok(())
         })?;

@@ -254,7 +254,7 @@ impl<'a> Search<'a> {
             read.file_bytes(&rows)?,
             &found[found.len() / 2..][..SAMPLE_ROWS],
         );
-        rows.start.clone_from(&sample[0]);
+        rows.start = sample[0][..].into();
         let (mut hits, mut bytes) = (0, 0);
         for pair in read.scan(&rows, Direction::Forward).take(SAMPLE_ROWS) {
             let (key, stored) = pair?;
@@ -336,7 +336,7 @@ impl<'a> Check<'a> {
                 encoding::put_ordered(&mut entry, &values[*at], part.order);
             }
             if contain(&self.ranges, &entry)
-                && (index.searched.is_none() || self.has_entry(read, entry, key)?)
+                && (index.searched.is_none() || self.has_entry(read, entry.into(), key)?)
             {
                 return Ok(true);
             }

@@ -162,11 +162,11 @@ impl Reader {
                 continue;
             };
             match self.span.direction {
-                Direction::Forward => range.start = next,
+                Direction::Forward => range.start = next.into(),
                 Direction::Reverse => {
                     // The end of a range is exclusive, and this key has not been read yet.
                     next.push(0);
-                    range.end = Some(next);
+                    range.end = Some(next.into());
                 }
             }
             self.span.ranges.push(range);

@@ -6,6 +6,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+use smol_str::SmolStr;
 use sql_catalog::catalog::{Catalog, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::permissions::Permissions;
@@ -13,6 +14,7 @@ use sql_catalog::session::Session;
 use sql_catalog::unexpected::{Reason, Unexpected};
 use sql_catalog::work;
 use sql_functions::settings::{ROW_SECURITY, switch};
+use storage::Key;
 use storage::keys::{Kind, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read, purges};
 use types::enum_type::add_label;
@@ -56,7 +58,7 @@ pub enum SystemReason {
 #[derive(Clone, Debug)]
 pub struct RowAccess<T = Arc<Table>> {
     table: T,
-    owner: Option<String>,
+    owner: Option<SmolStr>,
     /// `None` for a caller.
     reason: Option<SystemReason>,
     /// The policies that bind the caller.
@@ -88,7 +90,7 @@ impl RowAccess {
     pub(crate) fn of_set(set: &PolicySet, session: &Session<'_>) -> RowAccess {
         let table = Arc::clone(&set.table.record);
         RowAccess {
-            owner: owner(&table, session).map(str::to_owned),
+            owner: owner(&table, session).map(SmolStr::new),
             table,
             reason: None,
             filter: Some(Arc::clone(&set.rows)),
@@ -137,7 +139,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
         }
         Ok(RowAccess {
             filter: is_bound.then(policies).transpose()?,
-            owner: owner(&table, session).map(str::to_owned),
+            owner: owner(&table, session).map(SmolStr::new),
             table,
             reason: None,
         })
@@ -147,7 +149,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
     pub fn for_system(reason: SystemReason, table: T, owner: Option<&str>) -> Self {
         RowAccess {
             table,
-            owner: owner.map(str::to_owned),
+            owner: owner.map(SmolStr::new),
             reason: Some(reason),
             filter: None,
         }
@@ -169,7 +171,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
     }
 
     /// Returns the prefix of the keys of the owner's rows.
-    pub fn prefix(&self) -> Vec<u8> {
+    pub fn prefix(&self) -> Key {
         rows::owner_prefix(self.table.storage_id(), self.owner())
     }
 
@@ -223,7 +225,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
         }
         let key = row_key_of_entry(&self.table, key.as_ref(), stored.as_ref())?;
         let stored = read.get(&key)?.ok_or_else(|| corrupt(&self.table, &key))?;
-        Ok((key.into(), stored.into()))
+        Ok((key.to_vec().into(), stored.into()))
     }
 }
 
@@ -252,7 +254,7 @@ pub fn other_owner(
         let next = if owner == session.user || is_purged()? {
             KeyRange::prefix(&rows::owner_prefix(id, Some(&owner))).end
         } else if reader.has_expired(versioned(&key, &stored)?.1) {
-            Some([&key[..], &[0]].concat())
+            Some(Key::from(key).with(&[0]))
         } else {
             return Ok(Some(owner));
         };
@@ -263,7 +265,7 @@ pub fn other_owner(
 }
 
 /// Returns the key of the row that an index entry refers to.
-pub fn row_key_of_entry(table: &Table, key: &[u8], stored: &[u8]) -> storage::Result<Vec<u8>> {
+pub fn row_key_of_entry(table: &Table, key: &[u8], stored: &[u8]) -> storage::Result<Key> {
     rows::row_of_entry(table, key, versioned(key, stored)?.1).map_err(|_| corrupt(table, key))
 }
 
@@ -277,7 +279,7 @@ pub fn rows_from(
     size: ChunkSize,
 ) -> Result<Chunk> {
     let mut range = KeyRange::prefix(&rows::table_prefix(table.storage_id()));
-    range.start = range.start.max(start.to_vec());
+    range.start = range.start.max(start.into());
     let reader = RowAccess::for_system(reason, table, None).reader(read)?;
     reader.chunk(read, &range, size)
 }
@@ -287,13 +289,13 @@ pub struct RowReader<T = Arc<Table>> {
     /// The table, and who reads it.
     pub access: RowAccess<T>,
     /// The prefix of the keys of the caller's rows, if rows have owners.
-    own: Option<Vec<u8>>,
+    own: Option<Key>,
     /// Rows that were written before this time have expired.
     oldest: Option<WallTimeUs>,
     /// Created for the first row, because an INSERT usually decodes none.
-    decoder: OnceLock<Decoder>,
+    decoder: OnceLock<Arc<Decoder>>,
     /// Decodes the columns that the policies need.
-    filter_decoder: OnceLock<Decoder>,
+    filter_decoder: OnceLock<Arc<Decoder>>,
 }
 
 /// The key and the stored value of a row that [`RowReader::visible`] has admitted.
@@ -302,7 +304,7 @@ pub(crate) struct Visible<'a>(&'a [u8], &'a [u8]);
 impl<T: Deref<Target = Table>> RowReader<T> {
     /// Decides whether a row is visible for a reason, or for the caller if there is none.
     fn is_visible(&self, reason: Option<SystemReason>, key: &[u8], row: &[u8]) -> Result<bool> {
-        let is_own = |own: &Vec<u8>| key.starts_with(own);
+        let is_own = |own: &Key| key.starts_with(own);
         Ok(match reason {
             None => {
                 self.own.as_ref().is_none_or(is_own)
@@ -389,7 +391,7 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     /// Returns true if a row has this primary or unique key, even if the caller cannot see it.
     pub fn is_taken(&self, read: &dyn Read, key: &[u8]) -> Result<bool> {
         Ok(match self.access.table.ttl_seconds {
-            None => read.get(key)?.is_some(),
+            None => read.lookup(key)?.is_some(),
             Some(_) => matches!(self.holder(read, key)?, Some((_, true))),
         })
     }
@@ -426,8 +428,16 @@ impl<T: Deref<Target = Table>> RowReader<T> {
 
     /// Returns a reader that decodes only the columns at these positions. The others are NULL.
     pub(crate) fn only(self, positions: Vec<usize>) -> storage::Result<Self> {
-        let decoder = OnceLock::from(Decoder::new(&self.access.table, positions)?);
-        Ok(RowReader { decoder, ..self })
+        let decoder = Decoder::new(&self.access.table, positions)?;
+        Ok(self.with_decoder(Arc::new(decoder)))
+    }
+
+    /// Same as [`RowReader::only`], with a decoder for the same version of the table.
+    pub(crate) fn with_decoder(self, decoder: Arc<Decoder>) -> Self {
+        RowReader {
+            decoder: decoder.into(),
+            ..self
+        }
     }
 
     fn stored_row(&self, row: Visible<'_>) -> storage::Result<StoredRow> {
@@ -458,7 +468,7 @@ impl<T: Deref<Target = Table>> RowReader<T> {
 }
 
 /// Decodes some columns of rows.
-struct Decoder {
+pub(crate) struct Decoder {
     /// Ids of the columns, in ascending order.
     ids: Vec<ColumnId>,
     /// For each id, the position of the column, and its value in rows that are older than it.
@@ -466,7 +476,8 @@ struct Decoder {
 }
 
 impl Decoder {
-    fn new(table: &Table, mut positions: Vec<usize>) -> storage::Result<Decoder> {
+    /// Returns the decoder for the columns at these positions.
+    pub(crate) fn new(table: &Table, mut positions: Vec<usize>) -> storage::Result<Decoder> {
         positions.sort_unstable_by_key(|at| table.columns[*at].id);
         positions.dedup();
         let column = |at: &usize| missing_value(&table.columns[*at]).map(|value| (*at, value));
@@ -481,7 +492,7 @@ impl Decoder {
 
     /// Returns the decoder in `place`, which is created when it is first needed.
     fn once<'d>(
-        place: &'d OnceLock<Decoder>,
+        place: &'d OnceLock<Arc<Decoder>>,
         table: &Table,
         positions: impl FnOnce() -> Vec<usize>,
     ) -> storage::Result<&'d Decoder> {
@@ -489,7 +500,7 @@ impl Decoder {
             return Ok(decoder);
         }
         let new = Decoder::new(table, positions())?;
-        Ok(place.get_or_init(|| new))
+        Ok(place.get_or_init(|| Arc::new(new)))
     }
 
     /// Decodes a row without its version. Returns `None` if it is damaged.

@@ -54,9 +54,9 @@ impl Walk {
             match self.direction {
                 Direction::Forward => {
                     last.push(0);
-                    range.start = last;
+                    range.start = last.into();
                 }
-                Direction::Reverse => range.end = Some(last),
+                Direction::Reverse => range.end = Some(last.into()),
             }
             if !range.is_empty() {
                 self.ranges.push(range);

@@ -137,7 +137,7 @@ impl Database {
                 comment: None,
             };
             let json = serde_json::to_vec(&namespace).expect("JSON");
-            database.put(keys::namespace(name), json);
+            database.put(keys::namespace(name).into(), json);
         }
         database
     }
@@ -151,7 +151,7 @@ impl Database {
 
     /// Stores a value without a version before it.
     pub fn put_without_version(&self, key: Vec<u8>, value: Vec<u8>) {
-        let ops = [Op::Put { key, value }];
+        let ops = [Op::put(key, value)];
         self.storage
             .write(&ops, Durability::Flushed)
             .expect("memory");
@@ -211,11 +211,11 @@ impl Database {
 
     pub fn define(&self, table: &Table) {
         self.put(
-            keys::table(table.id),
+            keys::table(table.id).into(),
             serde_json::to_vec(table).expect("JSON"),
         );
         let name = keys::table_name(table.namespace_id, &table.name);
-        self.put(name, table.id.to_be_bytes().to_vec());
+        self.put(name.into(), table.id.to_be_bytes().to_vec());
     }
 
     pub fn insert(&self, table: &Table, owner: Option<&str>, values: &[Value]) {
@@ -235,7 +235,7 @@ impl Database {
             .zip(values)
             .collect();
         fields.sort_by_key(|(id, _)| *id);
-        self.put(key, row::encode(table.schema_version, fields));
+        self.put(key.into(), row::encode(table.schema_version, fields));
     }
 
     pub fn snapshot(&self) -> Arc<dyn Snapshot> {
@@ -428,7 +428,10 @@ pub fn with_catalog(database: &Database, table: &Table) {
             created_at: NOW,
             updated_at: NOW,
         };
-        database.put(keys::user(name), serde_json::to_vec(&user).expect("JSON"));
+        database.put(
+            keys::user(name).into(),
+            serde_json::to_vec(&user).expect("JSON"),
+        );
     }
     let topic = Topic {
         id: 7,
@@ -447,7 +450,10 @@ pub fn with_catalog(database: &Database, table: &Table) {
         has_schedules: false,
         policies: Vec::new(),
     };
-    database.put(keys::topic(7), serde_json::to_vec(&topic).expect("JSON"));
+    database.put(
+        keys::topic(7).into(),
+        serde_json::to_vec(&topic).expect("JSON"),
+    );
     let mut routed = table.clone();
     routed.columns[0].default = Some(DefaultExpr::Ulid);
     routed.routes.push(Route {

@@ -44,7 +44,18 @@ fn the_columns_of_a_lookup_are_known_without_datafusion() {
     let columns = work::briefly(STATEMENT_INLINE_STEPS, columns).expect("is quick");
     let columns = columns.expect("is valid").expect("is a lookup");
     let slow = database.select_with_datafusion(sql, &[]);
-    assert_eq!(Ok(columns), slow.map(|rows| rows.columns));
+    assert_eq!(Ok(columns), slow.map(|rows| rows.columns.to_vec()));
+}
+
+#[test]
+fn the_columns_of_a_lookup_are_not_kept_if_they_are_large() {
+    let (database, ..) = chat();
+    let kept = |alias: &str| {
+        let sql = format!("SELECT id AS {alias} FROM messages WHERE id = 1");
+        work::with_size(|| assert!(lookup(&database, &sql, &[]).is_some())).1
+    };
+    kept("short");
+    assert!(kept(&"x".repeat(200_000)) < 100_000);
 }
 
 #[test]
@@ -214,7 +225,7 @@ fn tasks() -> Database {
         for (index, indexed) in table.indexes.iter().zip([&row[1], &row[2]]) {
             let (id, unique) = (index.id, index.unique);
             let entry = rows::index_entry(4, id, unique, Some("alice"), [indexed], &key);
-            database.put(entry, key.clone());
+            database.put(entry.into(), key.clone());
         }
     }
     database

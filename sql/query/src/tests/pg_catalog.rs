@@ -29,7 +29,7 @@ fn database() -> Database {
         comment: None,
     };
     let json = serde_json::to_vec(&namespace).expect("JSON");
-    database.put(keys::namespace("app"), json);
+    database.put(keys::namespace("app").into(), json);
     let in_app = |table: Table| Table {
         namespace_id: 3,
         namespace: "app".to_owned(),
@@ -108,7 +108,7 @@ fn database() -> Database {
     };
     for (name, owner) in [("s", None), ("users_id_seq", Some(owner))] {
         let json = serde_json::to_vec(&sequence(name, owner)).expect("JSON");
-        database.put(keys::sequence(3, name), json);
+        database.put(keys::sequence(3, name).into(), json);
     }
     with_catalog(
         &database,

@@ -254,8 +254,8 @@ fn flags_mark_key_columns_and_not_null_columns() {
         let answer = database.select(sql, &[]).expect(sql);
         answer
             .columns
-            .into_iter()
-            .map(|column| column.flags)
+            .iter()
+            .map(|column| column.flags.clone())
             .collect::<Vec<_>>()
     };
     assert_eq!(

@@ -213,10 +213,10 @@ fn with_audit_log(lines: u64) -> Database {
             subject_user_id: None,
         };
         let json = serde_json::to_vec(&record).expect("JSON");
-        database.put_without_version(keys::audit(section, index, 0), json);
+        database.put_without_version(keys::audit(section, index, 0).into(), json);
     }
     let last = keys::audit(AuditSection::Main, lines + 1, 0);
-    database.put_without_version(last, b"damaged".to_vec());
+    database.put_without_version(last.into(), b"damaged".to_vec());
     database
 }
 
@@ -253,7 +253,10 @@ fn queries_read_only_the_audit_log_lines_that_they_need() {
 fn queries_skip_audit_log_lines_that_retention_removed() {
     let database = with_audit_log(40);
     for (section, last) in AuditSection::ALL.into_iter().zip([3_u64, 10, 2]) {
-        database.put(keys::audit_removed(section), last.to_be_bytes().to_vec());
+        database.put(
+            keys::audit_removed(section).into(),
+            last.to_be_bytes().to_vec(),
+        );
     }
     let sql = "SELECT audit_id FROM system.audit_log LIMIT 7";
     let kept = ["5-0", "6-0", "8-0", "9-0", "11-0", "12-0", "13-0"];

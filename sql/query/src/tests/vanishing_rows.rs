@@ -1,5 +1,6 @@
 //! A row of a table in memory can expire while a query runs.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use storage::keys::Kind;
@@ -13,10 +14,10 @@ use super::fixture::{Database, alice, column, query, run, text};
 struct Vanishing(Arc<dyn Snapshot>);
 
 impl Read for Vanishing {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         match Kind::of(key) {
             Some(Kind::Row) => Ok(None),
-            _ => self.0.get(key),
+            _ => self.0.lookup(key),
         }
     }
 

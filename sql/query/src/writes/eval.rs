@@ -2,7 +2,6 @@
 //! filters.
 
 use std::collections::HashMap;
-use std::slice;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
@@ -532,7 +531,7 @@ fn compile_simple(
         let data_type = value.data_type().unwrap_or(DataType::Text);
         let pg_type = wire_types::of_type(data_type);
         (Code::Literal(value), data_type, pg_type, is_null)
-    } else if let Some(column) = conditions::column(table, slice::from_ref(&table.name), expr)
+    } else if let Some(column) = conditions::column(table, &[table.name.as_str().into()], expr)
         && let Some(at) = table.columns.iter().position(|c| c.id == column.id)
     {
         stored = Some(column);

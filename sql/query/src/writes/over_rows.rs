@@ -89,10 +89,12 @@ impl QueryEngine {
         for row in &mut selected.rows {
             row.remove(0);
         }
-        selected.columns.remove(0);
-        for (column, expr) in selected.columns.iter_mut().zip(exprs) {
-            column.name = result_names::of_expr(expr);
-        }
+        selected.columns.change(|columns| {
+            columns.remove(0);
+            for (column, expr) in columns.iter_mut().zip(exprs) {
+                column.name = result_names::of_expr(expr);
+            }
+        });
         Ok(selected)
     }
 }

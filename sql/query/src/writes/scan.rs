@@ -1,6 +1,5 @@
 //! Finds the rows that an UPDATE or DELETE affects.
 
-use std::slice;
 use std::sync::Arc;
 
 use datafusion::logical_expr::Expr;
@@ -75,7 +74,7 @@ impl QueryEngine {
             let all = vec![KeyRange::prefix(&access.prefix())];
             return filtered(&read, access, all, None, keep).await;
         };
-        let name = slice::from_ref(&table.name);
+        let name = &[table.name.as_str().into()];
         if let Some(conditions) = conditions::conditions(table, name, selection, params)
             && let Some(keys) = conditions::row_keys(access, &conditions)
         {
@@ -215,9 +214,9 @@ pub fn found_key(table: &Table, owner: Option<&str>, key: &[Value]) -> Vec<u8> {
         [Value::Bytes(row_id)] if !table.has_primary_key() => {
             let mut key = rows::owner_prefix(table.storage_id(), owner);
             key.extend_from_slice(row_id);
-            key
+            key.into()
         }
-        values => rows::row(table.storage_id(), owner, values),
+        values => rows::row(table.storage_id(), owner, values).into(),
     }
 }
 
@@ -283,7 +282,7 @@ fn too_many_rows(bound: String) -> Error {
 fn by_keys(
     read: &Arc<dyn Snapshot>,
     access: &RowAccess,
-    keys: Vec<Vec<u8>>,
+    keys: conditions::Keys,
     conditions: &[Condition<'_>],
     keep: Keep,
 ) -> Result<Vec<StoredRow>> {
@@ -340,7 +339,14 @@ fn next_matching(
             break;
         }
         let end = range.end.clone();
-        let chunk = reader.chunk(read, &KeyRange { start, end }, CHUNK)?;
+        let chunk = reader.chunk(
+            read,
+            &KeyRange {
+                start: start.into(),
+                end,
+            },
+            CHUNK,
+        )?;
         work::step(1 + chunk.rows.len())?;
         bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
         rows.extend(chunk.rows);

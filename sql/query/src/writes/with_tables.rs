@@ -75,9 +75,11 @@ impl WithTables {
                 );
                 return Err(SqlState::InvalidColumnReference.invalid(message));
             }
-            for (column, name) in rows.columns.iter_mut().zip(columns) {
-                column.name.clone_from(name);
-            }
+            rows.columns.change(|all| {
+                for (column, name) in all.iter_mut().zip(columns) {
+                    column.name.clone_from(name);
+                }
+            });
             let made = table_of(&rows).map_err(|error| refusal(error, Phase::Planning))?;
             table = Some(Arc::new(made));
         }

@@ -5,6 +5,7 @@
 //! only the grants come from a later state. The transaction's own changes are applied on top of it.
 //! At COMMIT, apply checks that the grants on which the statements relied are unchanged.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -68,9 +69,9 @@ impl CurrentGrants {
 }
 
 impl Read for CurrentGrants {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         if Kind::of(key) != Some(Kind::Grant) {
-            return self.base.get(key);
+            return self.base.lookup(key);
         }
         let mut grants = self.grants();
         let value = grants.state.get(key)?;
@@ -78,7 +79,7 @@ impl Read for CurrentGrants {
             // Keep the version that the first statement relied on.
             grants.used.entry(key.to_vec()).or_insert(version);
         }
-        Ok(value)
+        Ok(value.map(Cow::Owned))
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

@@ -204,9 +204,13 @@ impl Task<'_> {
             let (given, read) = (Vec::from_iter(given), context.for_query());
             let (planner, statement) = (context.planner, &self.every.statement);
             let described = planner.describe(read, statement, &context.session, &given);
-            all.columns = Box::pin(described).await?.columns.unwrap_or_default();
+            all.columns = Box::pin(described)
+                .await?
+                .columns
+                .unwrap_or_default()
+                .into();
         }
-        add_owner(&mut all.columns);
+        all.columns.change(add_owner);
         Ok(Plan::nothing(Answer::Rows(all)))
     }
 

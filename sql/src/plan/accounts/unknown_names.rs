@@ -6,7 +6,7 @@ use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::Given;
 use storage::keys::{catalog as keys, rows};
-use storage::{Direction, KeyRange, Read};
+use storage::{Direction, Key, KeyRange, Read};
 use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::context::Context;
@@ -67,7 +67,7 @@ pub(super) fn other_user(context: &Context<'_>, name: &Given<String>) -> Result<
 fn spellings(
     context: &Context<'_>,
     name: &Given<String>,
-    key_of: fn(&str) -> Vec<u8>,
+    key_of: fn(&str) -> Key,
 ) -> Result<Vec<String>> {
     let Given::Value(name) = name else {
         return Ok(Vec::new());

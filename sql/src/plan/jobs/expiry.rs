@@ -100,7 +100,7 @@ impl Planner {
         // Ignore `from` if a statement has copied all rows since the last search. The times of the
         // copies have other keys.
         if times.contains(from) {
-            times.start = from.to_vec();
+            times.start = from[..].into();
         }
         let mut times = read.scan(&times, Direction::Forward);
         let (mut due, mut bytes) = (Vec::new(), 0);
@@ -131,7 +131,7 @@ impl Planner {
                 next: first_left.map_or(NextExpiry::Never, |first| {
                     NextExpiry::At(first.saturating_add(ttl_us))
                 }),
-                reached: keys::row_time(id, reached.max(oldest), &[]),
+                reached: keys::row_time(id, reached.max(oldest), &[]).into(),
             });
         }
         let mut has_more =

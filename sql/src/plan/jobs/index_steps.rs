@@ -122,9 +122,9 @@ fn prune(context: &Context<'_>, table: &Table, number: usize, next: &[u8]) -> Re
     let (index, read) = (&table.indexes[number], context.snapshot());
     let kind = keys::index_kind(index);
     let mut range = KeyRange::prefix(&keys::index_prefix(kind, table.storage_id(), index.id));
-    range.start = range.start.max(next.to_vec());
+    range.start = range.start.max(next[..].into());
     let mut result = StepResult {
-        next: Some(keys::table_prefix(table.storage_id())),
+        next: Some(keys::table_prefix(table.storage_id()).into()),
         ..StepResult::default()
     };
     let reader = RowAccess::for_system(SystemReason::Job, table, None).with_expired();

@@ -57,7 +57,7 @@ pub(in crate::plan) fn remove(
 /// Returns the range of a table's times, without the mark.
 pub(super) fn all_times(table: TableId) -> KeyRange {
     KeyRange {
-        start: [keys::left_times_mark(table), vec![0]].concat(),
+        start: keys::left_times_mark(table).with(&[0]),
         ..KeyRange::prefix(&keys::row_time_prefix(table))
     }
 }
@@ -86,7 +86,7 @@ impl LeftTimes {
         let (newest, _) = versioned(&mark_key, &stored)?;
         let (mut times, mut mark) = (all_times(id), newest);
         if times.contains(&self.next) {
-            times.start.clone_from(&self.next);
+            times.start = self.next[..].into();
             mark = self.mark;
         }
         let (mut left, mut next, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -108,7 +108,7 @@ impl LeftTimes {
         }
         // A newer mark stays, because its times may be among those that were already compared.
         if next.is_empty() && mark == newest {
-            left.push((mark_key, mark));
+            left.push((mark_key.into(), mark));
         }
         let (mut draft, writes) = (Draft::default(), !left.is_empty());
         for (key, version) in left {

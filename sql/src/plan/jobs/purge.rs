@@ -144,7 +144,10 @@ pub(super) fn step(
         }
         return Ok(result);
     }
-    result.next = searched().next().map(|(kind, _)| kind.prefix());
+    result.next = searched()
+        .next()
+        .map(|(kind, _)| kind.prefix())
+        .map(Into::into);
     Ok(result)
 }
 
@@ -173,7 +176,7 @@ fn remove_some(
     next: &[u8],
 ) -> Result<StepResult> {
     if range.contains(next) {
-        range.start = next.to_vec();
+        range.start = next[..].into();
     }
     let (read, reason) = (context.snapshot(), SystemReason::Job);
     let reader = RowAccess::for_system(reason, &*table.record, None).with_expired();
@@ -256,12 +259,12 @@ fn search(
 ) -> Result<StepResult> {
     let read = context.unexpected(Reason::Search);
     let range = KeyRange {
-        start: next.to_vec(),
+        start: next[..].into(),
         ..KeyRange::prefix(&kind.prefix())
     };
     let following = searched().find(|(other, _)| *other < kind);
     let mut result = StepResult {
-        next: following.map(|(kind, _)| kind.prefix()),
+        next: following.map(|(kind, _)| kind.prefix()).map(Into::into),
         ..StepResult::default()
     };
     let anybody = (kind == Kind::Idempotency).then_some(ANYBODY);

@@ -74,7 +74,7 @@ pub(in crate::plan) fn revisit_schedules(
     let first = ScheduleKeys { table, topic: 0 }.pending(&[]);
     match position(read)? {
         not_begun if not_begun.is_empty() => Ok(()),
-        next => set_position(read, draft, next.min(first)),
+        next => set_position(read, draft, next.min(first.into())),
     }
 }
 
@@ -156,7 +156,7 @@ fn search(
         if matches!(kind, Kind::Index | Kind::UniqueIndex) {
             let index = (fields.u32()?, kind == Kind::UniqueIndex);
             let entries = rows::index_prefix(kind, id, index.0);
-            next = KeyRange::prefix(&entries).end.unwrap_or(next);
+            next = KeyRange::prefix(&entries).end.unwrap_or(next.into()).into();
             match storages.get(&id) {
                 // A temporary table can get the id again.
                 None => draft.expect([key_unchanged(read, catalog::table(id).into())?]),
@@ -188,7 +188,7 @@ fn first_from(read: &dyn Read, from: &[u8]) -> storage::Result<Option<(Kind, Pai
     kinds.sort_by_key(|kind| kind.prefix());
     for kind in kinds {
         let mut range = KeyRange::prefix(&kind.prefix());
-        range.start = range.start.max(from.to_vec());
+        range.start = range.start.max(from[..].into());
         if !range.is_empty()
             && let Some(pair) = read.scan(&range, Direction::Forward).next()
         {

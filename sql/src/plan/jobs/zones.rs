@@ -64,7 +64,7 @@ fn move_schedules(read: &dyn Read, draft: &mut Draft, now: WallTimeUs) -> Result
         let definition = read
             .get(&key)?
             .ok_or_else(|| corrupt(&key, "the time has no schedule"))?;
-        let schedule = cron::schedule_in((key, definition))?.record;
+        let schedule = cron::schedule_in((key.into(), definition))?.record;
         if let Ok(times) = CronTimes::parse(&schedule.cron, &schedule.time_zone)
             && let Some(next) = times.with_current_zones(stored.at, now)
             && next != stored.at

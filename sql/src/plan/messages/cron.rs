@@ -285,7 +285,7 @@ impl Planner {
             let key = keys::definition(stored.topic, &stored.name);
             let definition = read.get(&key)?;
             let definition = definition.ok_or_else(|| corrupt(&key, "the time has no schedule"))?;
-            let schedule = cron::schedule_in((key, definition))?.record;
+            let schedule = cron::schedule_in((key.into(), definition))?.record;
             let Ok(times) = CronTimes::parse(&schedule.cron, &schedule.time_zone) else {
                 continue;
             };

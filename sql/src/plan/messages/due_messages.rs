@@ -97,14 +97,14 @@ impl Planner {
         search: &DueSearch,
     ) -> Result<DueMessages> {
         let keys = keys_of(&search.table.record, search.topic);
-        let start = keys.due_prefix().max(search.from.clone());
+        let start = keys.due_prefix().max(search.from.clone().into());
         let range = KeyRange::new(start, keys.due(search.now.saturating_add(1), &[]));
         let pairs = read.scan(&range, Direction::Forward).take(SENT_ROWS_MAX);
         let all = pairs.map(|pair| Due::decode(search, pair?));
         let all = all.collect::<storage::Result<Vec<Due>>>()?;
         let mut found = DueMessages {
             plan: None,
-            reached: range.end.unwrap_or_default(),
+            reached: range.end.unwrap_or_default().into(),
             errors: Vec::new(),
         };
         if all.is_empty() {

@@ -9,6 +9,7 @@ use std::collections::btree_map::Entry;
 use std::sync::PoisonError;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use sql_catalog::message_tables::joined_key;
 use sql_functions::time_zone::TimeZone;
 use sql_functions::values::cast;
@@ -37,7 +38,7 @@ impl RowWriter<'_> {
         before: Option<&StoredRow>,
         key: &[u8],
     ) -> types::Result<Option<RowEvent>> {
-        let mut routes = Vec::new();
+        let mut routes = SmallVec::<[usize; 8]>::new();
         for (at, route) in self.prepared.table.routes.iter().enumerate() {
             if route.op == op && self.matches(at, values)? && self.later(at, values)?.is_none() {
                 routes.push(at);

@@ -11,7 +11,7 @@ use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::Redrive;
 use storage::keys::{Kind, queues as keys, topics};
-use storage::{Direction, KeyRange, Pair, Read, purges};
+use storage::{Direction, Key, KeyRange, Pair, Read, purges};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::queue::DeadLetterMark;
@@ -181,6 +181,6 @@ fn marks<'a>(
         marks.push(key(*offset));
     }
     // A record has the steps of its message, so only one is in memory at a time.
-    let load = move |key: Vec<u8>| read.scan(&KeyRange::prefix(&key), Direction::Forward);
+    let load = move |key: Key| read.scan(&KeyRange::prefix(&key), Direction::Forward);
     Ok(Box::new(marks.into_iter().flat_map(load)))
 }

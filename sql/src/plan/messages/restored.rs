@@ -14,7 +14,7 @@ use sql_syntax::statement::{Insert, InsertSource};
 use storage::check::under;
 use storage::keys::catalog::dropped_user;
 use storage::keys::schedules::ScheduleKeys;
-use storage::{Read, purges};
+use storage::{Key, Read, purges};
 use types::ids::{TopicId, WallTimeUs};
 use types::schema::{RowOp, Table};
 use types::trace::TraceParent;
@@ -115,7 +115,10 @@ impl BackupSchedule {
                 None => Ok(Vec::new()),
             }
         };
-        let (due, writer) = (value(keys.due(due_at, row))?, value(keys.writer(row))?);
+        let (due, writer) = (
+            value(keys.due(due_at, row).into())?,
+            value(keys.writer(row).into())?,
+        );
         let after_mark = due.strip_prefix(&SHARED_BY_UPDATE[..]);
         Ok(Some(ScheduledMessage {
             row: 0,
@@ -132,7 +135,7 @@ impl BackupSchedule {
 
 /// The messages that an INSERT lists, by the keys of their rows and by their topics.
 #[derive(Default)]
-pub(in crate::plan) struct Restored(BTreeMap<Vec<u8>, BTreeMap<TopicId, ScheduledMessage>>);
+pub(in crate::plan) struct Restored(BTreeMap<Key, BTreeMap<TopicId, ScheduledMessage>>);
 
 impl Restored {
     /// Checks the list of an INSERT, if it has one. `rows` are the complete rows of its VALUES.

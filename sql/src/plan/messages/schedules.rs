@@ -172,7 +172,7 @@ impl RowWriter<'_> {
                 match (next, kept) {
                     (Some((due_at, RowOp::Update)), Some((_, op))) => {
                         self.reschedule(*topic, key, Some((due_at, op)))?;
-                        self.share(keys_of(&table, *topic).due(due_at, row_of(key)))?;
+                        self.share(keys_of(&table, *topic).due(due_at, row_of(key)).into())?;
                     }
                     _ => self.reschedule(*topic, key, next.or(kept))?,
                 }
@@ -248,7 +248,7 @@ impl RowWriter<'_> {
                 self.reschedule(*topic, &before.key, next)?;
             }
             if let Some((due_at, _)) = next.filter(|_| is_shared && (is_same || is_insert)) {
-                self.share(keys.due(due_at, row))?;
+                self.share(keys.due(due_at, row).into())?;
             }
         }
         Ok(())

@@ -329,9 +329,9 @@ fn entry_of(
     }
     Ok(IndexEntry {
         key: if index.is_filled {
-            search::with_kind(key, Kind::Search)
+            search::with_kind(key.into(), Kind::Search)
         } else {
-            key
+            key.into()
         },
         value: Vec::new(),
         is_unique: index.unique

@@ -175,7 +175,7 @@ pub(in crate::plan) fn expect_grounds<'r>(
                 draft.expect(table.unchanged());
                 draft.expect(unchanged(key, version));
             }
-            Ground::Absence(table) if seen.insert(table.key.as_slice()) => {
+            Ground::Absence(table) if seen.insert(&table.key[..]) => {
                 let rows = table_unchanged(context.snapshot(), table.record.storage_id())?;
                 draft.expect(table.unchanged().into_iter().chain([rows]));
             }

@@ -61,6 +61,9 @@ pub(in crate::plan) fn enforce(
     let has_new_rows = changes.iter().any(|change| change.after().is_some());
     let is_concerned =
         !table.referenced_by.is_empty() || (!table.foreign_keys.is_empty() && has_new_rows);
+    if !is_concerned && context.planner.part.is_none() {
+        return Ok(plan);
+    }
     let changed = ChangedRows {
         table: Arc::clone(table),
         owner: owner.map(str::to_owned),
@@ -68,9 +71,6 @@ pub(in crate::plan) fn enforce(
     };
     if let Some(part) = &context.planner.part {
         part.keep(changed);
-        return Ok(plan);
-    }
-    if !is_concerned {
         return Ok(plan);
     }
     let answer = std::mem::replace(&mut plan.answer, Answer::done(""));
@@ -568,8 +568,8 @@ impl<'a> Reference<'a> {
         let owner = owner.filter(|_| self.parent.kind.has_owner());
         let storage_id = self.parent.storage_id();
         match self.key.parent_index {
-            None => keys::row(storage_id, owner, values),
-            Some(index) => keys::index_entry(storage_id, index, true, owner, values, &[]),
+            None => keys::row(storage_id, owner, values).into(),
+            Some(index) => keys::index_entry(storage_id, index, true, owner, values, &[]).into(),
         }
     }
 
@@ -580,10 +580,10 @@ impl<'a> Reference<'a> {
         let storage_id = self.child.storage_id();
         let mut indexes = self.child.indexes.iter();
         match indexes.find(|index| Some(index.id) == self.key.index) {
-            None => keys::row(storage_id, owner, &values),
+            None => keys::row(storage_id, owner, &values).into(),
             Some(index) => {
                 let owner = owner.filter(|_| !index.all_owners);
-                keys::index_entry(storage_id, index.id, index.unique, owner, &values, &[])
+                keys::index_entry(storage_id, index.id, index.unique, owner, &values, &[]).into()
             }
         }
     }

@@ -47,7 +47,7 @@ impl RowWriter<'_> {
         // Unique keys do not contain the key of their row.
         let mut keys = self.unique_keys(values, &[])?;
         keys.retain(|(at, _)| indexes[*at].staleness.is_some());
-        Ok(keys)
+        Ok(keys.into_iter().map(|(at, key)| (at, key.into())).collect())
     }
 
     /// Reads all rows of the owner unless `wanted` is empty. Returns each wanted unique key that a
@@ -80,7 +80,7 @@ impl RowWriter<'_> {
                 let held = entries.into_iter().filter(|of| wanted.contains(&of.key));
                 holders.extend(held.map(|entry| (entry.key, row.key.to_vec())));
             }
-            next = chunk.next;
+            next = chunk.next.map(Into::into);
         }
         Ok(holders)
     }
@@ -90,7 +90,7 @@ impl RowWriter<'_> {
     pub(super) fn check_stale_indexes(
         &self,
         changes: &[&RowChange],
-        changed: &BTreeSet<Vec<u8>>,
+        changed: &BTreeSet<storage::Key>,
     ) -> Result<()> {
         let mut new = BTreeMap::new();
         for change in changes {
@@ -109,7 +109,7 @@ impl RowWriter<'_> {
             return Ok(());
         }
         for (key, row) in self.search_holders(&new.keys().cloned().collect())? {
-            if let Some((index, values)) = new.get(&key).filter(|_| !changed.contains(&row)) {
+            if let Some((index, values)) = new.get(&key).filter(|_| !changed.contains(&row[..])) {
                 return Err(self.unique_violation(Some(*index), values).into());
             }
         }

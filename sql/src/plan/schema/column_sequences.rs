@@ -23,7 +23,7 @@ use crate::plan::draft::{Draft, json};
 
 /// Returns the key under which the last position of a sequence is stored.
 pub(super) fn position_key(sequence: &Sequence) -> Vec<u8> {
-    keys::sequence_position(sequence.namespace_id, &sequence.name)
+    keys::sequence_position(sequence.namespace_id, &sequence.name).into()
 }
 
 /// Returns true if a table, an index or a sequence in the namespace has this name.

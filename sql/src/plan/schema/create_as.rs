@@ -58,7 +58,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
         name: name.name.clone(),
     };
     let table = CreateTable {
-        columns: definitions(columns, &declared, &create.columns)?,
+        columns: definitions(columns.to_vec(), &declared, &create.columns)?,
         ..create.table.clone()
     };
     let copied = Sources::of(context, query, None)?.level_of_copy(context)?;

@@ -95,13 +95,13 @@ impl Edits {
     pub fn drop_grants(&mut self, context: &Context<'_>, object: GrantObject) -> Result<()> {
         let grants = context.catalog().grants_on(context.snapshot(), object)?;
         self.grants
-            .extend(grants.into_iter().map(|found| found.key));
+            .extend(grants.into_iter().map(|found| found.key.into()));
         Ok(())
     }
 
     /// Drops a sequence.
     pub fn drop_sequence(&mut self, sequence: Found<Sequence>) {
-        self.sequences.insert(sequence.key.clone(), sequence);
+        self.sequences.insert(sequence.key.to_vec(), sequence);
     }
 
     /// Removes the defaults that take numbers from the dropped sequences. `what` describes what the
@@ -245,13 +245,13 @@ impl Edits {
                     }
                     draft.put(edit.found.key, json(&table));
                 }
-                None => remove_table(draft, edit.found.key, &edit.found.record),
+                None => remove_table(draft, edit.found.key.into(), &edit.found.record),
             }
         }
         for (_, edit) in self.topics {
             match edit.after {
                 Some(topic) => draft.put(edit.found.key, json(&topic)),
-                None => remove_topic(draft, edit.found.key, &edit.found.record),
+                None => remove_topic(draft, edit.found.key.into(), &edit.found.record),
             }
         }
         for found in self.sequences.values() {

@@ -663,7 +663,7 @@ fn find(context: &Context<'_>, name: &QualifiedName) -> Result<Option<(Vec<u8>, 
         missing = None;
         let key = keys::index_name(found.record.id, &name.name);
         if let Some(stored) = context.snapshot().get(&key)? {
-            return Ok(Some((key, stored)));
+            return Ok(Some((key.into(), stored)));
         }
     }
     match missing {

@@ -51,7 +51,11 @@ fn holder(context: &Context<'_>, statement: &ChangePolicy) -> Result<Holder> {
         let found = context.table(&statement.table)?;
         (found.key, found.record, None)
     };
-    Ok(Holder { key, record, topic })
+    Ok(Holder {
+        key: key.into(),
+        record,
+        topic,
+    })
 }
 
 /// Returns all tables, and as tables the topics that have policies.

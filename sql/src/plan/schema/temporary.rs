@@ -19,7 +19,7 @@ use sql_catalog::unexpected::Reason;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::DropRelations;
 use storage::keys::{catalog as keys, rows};
-use storage::{Direction, KeyRange, Read, Snapshot};
+use storage::{Direction, Key, KeyRange, Read, Snapshot};
 use types::ids::{LogIndex, NamespaceId, TableId, WallTimeUs};
 use types::schema::{Namespace, Role, Table};
 use types::temporary::{
@@ -38,7 +38,7 @@ use crate::plan::expected::Lookups;
 
 /// A function that returns the storage key of a name, for one kind of relation. An example is
 /// [`keys::table_name`].
-pub(super) type NameKey = fn(NamespaceId, &str) -> Vec<u8>;
+pub(super) type NameKey = fn(NamespaceId, &str) -> Key;
 
 /// Checks that the caller may change or drop the relation with this name. This needs the role
 /// `dba`, except for temporary relations, which belong to the session.

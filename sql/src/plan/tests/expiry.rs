@@ -1,5 +1,6 @@
 //! Tests the expiry of rows in STREAM tables and in tables with a TTL.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 
 use storage::keys::{Kind, rows as keys};
@@ -77,13 +78,13 @@ struct Watched {
 }
 
 impl Read for Watched {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        self.state.get(key)
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        self.state.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
         if Kind::of(&range.start) == Some(Kind::RowTime) {
-            self.starts.lock().unwrap().push(range.start.clone());
+            self.starts.lock().unwrap().push(range.start.to_vec());
         }
         self.state.scan(range, direction)
     }

@@ -192,7 +192,7 @@ fn no_new_row_can_refer_to_a_file_that_is_about_to_be_removed() {
     });
     database.apply(&[], &[write.into()]).expect("no conditions");
     let stale = database.apply(&plan.expectations, &plan.commands);
-    assert_eq!(stale, Err(keys::file(ID)));
+    assert_eq!(stale, Err(keys::file(ID).into()));
     let error = database.refused("alice", &again("2"));
     assert_error(&error, ErrorCode::InvalidInput, "does not exist");
     database.ok("alice", "UPDATE demo.messages SET msg = 'n'");

@@ -215,7 +215,7 @@ impl Database {
         // Real records have other fields too, so add one.
         value.extend_from_slice(&[0x29, 1, 2, 3, 4, 5, 6, 7, 8]);
         let key = meta::applied();
-        let ops = [Op::Put { key, value }];
+        let ops = [Op::put(key, value)];
         self.storage
             .write(&ops, Durability::Flushed)
             .expect("memory");
@@ -229,7 +229,7 @@ impl Database {
         };
         let (key, value) = (meta::applied(), time.encode_to_vec());
         self.storage
-            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .write(&[Op::put(key, value)], Durability::Flushed)
             .expect("memory");
         self
     }
@@ -455,7 +455,7 @@ impl Database {
     ) -> Session<'a> {
         Session {
             namespace: Some("demo"),
-            ip: Some("127.0.0.1"),
+            ip: Some([127, 0, 0, 1].into()),
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),
             temporary,

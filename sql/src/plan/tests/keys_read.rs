@@ -1,6 +1,7 @@
 //! The queries of a chat read about as many keys as PostgreSQL reads rows, and return the same rows
 //! as without keys.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -18,9 +19,9 @@ const SIZES: [usize; 2] = [2_000, 20_000];
 struct Counted(Arc<dyn Snapshot>, Arc<AtomicUsize>);
 
 impl Read for Counted {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         self.1.fetch_add(1, Ordering::Relaxed);
-        self.0.get(key)
+        self.0.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

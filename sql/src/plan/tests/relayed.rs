@@ -283,7 +283,7 @@ fn drop_user_marks_the_name_only_if_a_table_is_in_memory() {
     database.ok("root", "DROP USER ann; DROP USER IF EXISTS bob PURGE");
     for name in ["ann", "bob"] {
         let key = catalog::last_drop(name);
-        assert_eq!(database.under(&key), [(key.clone(), Vec::new())]);
+        assert_eq!(database.under(&key), [(key.to_vec(), Vec::new())]);
     }
     database.ok("root", "DROP TABLE m, own CASCADE");
     let purge = database
@@ -295,7 +295,7 @@ fn drop_user_marks_the_name_only_if_a_table_is_in_memory() {
     let tables = catalog::counter(catalog::COUNTER_TABLE);
     let mut expected = purge.expectations.into_iter();
     let expected = expected.find(|of| of.key == tables).unwrap();
-    assert_eq!(database.apply(&[expected], &[]), Err(tables));
+    assert_eq!(database.apply(&[expected], &[]), Err(tables.into()));
 }
 
 fn push(database: &Database, transaction: &mut Transaction, statement: &str) -> Result<(), Error> {

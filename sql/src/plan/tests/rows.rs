@@ -173,7 +173,7 @@ fn check_indexes(database: &Database, expected: &[(&str, i32)]) {
             let mut primary_key = Vec::new();
             encoding::put_value(&mut primary_key, &Value::Int(*id));
             (
-                keys::index_entry(1, 1, true, None, [&text(email)], &primary_key),
+                keys::index_entry(1, 1, true, None, [&text(email)], &primary_key).to_vec(),
                 primary_key,
             )
         })

@@ -2,6 +2,7 @@
 //!
 //! All other data comes from its snapshot. [`super::loads`] explains why there are such rows.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -58,10 +59,10 @@ impl LoadedRows {
 }
 
 impl Read for LoadedRows {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
         match self.state_of(key) {
-            Some(state) => state.get(key),
-            None => self.base.get(key),
+            Some(state) => Ok(state.get(key)?.map(Cow::Owned)),
+            None => self.base.lookup(key),
         }
     }
 
@@ -103,8 +104,8 @@ impl Iterator for LoadedScan {
         let pairs: Vec<_> = pairs.take(COPIED_PAIRS).collect();
         if let (COPIED_PAIRS, Some(Ok((last, _)))) = (pairs.len(), pairs.last()) {
             match self.direction {
-                Direction::Forward => range.start = [last.as_slice(), &[0]].concat(),
-                Direction::Reverse => range.end = Some(last.clone()),
+                Direction::Forward => range.start = [last.as_slice(), &[0]].concat().into(),
+                Direction::Reverse => range.end = Some(last.clone().into()),
             }
             self.rest = Some(range);
         }
@@ -130,10 +131,7 @@ mod tests {
     fn only_the_rows_of_loads_come_from_the_later_state() {
         let storage = MemoryEngine::new();
         let write = |table: TableId, rows: Range<u32>| {
-            let put = |row| Op::Put {
-                key: key(table, row),
-                value: vec![1],
-            };
+            let put = |row| Op::put(key(table, row), vec![1]);
             let ops: Vec<Op> = rows.map(put).collect();
             storage.write(&ops, Durability::Flushed).expect("memory");
         };

@@ -44,7 +44,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
         }
         if let Some(locks) = context.session.locking.filter(|_| !is_bound) {
             locks.add(vec![RowLock {
-                key: found.key,
+                key: found.key.into(),
                 version: found.version,
                 is_shared: lock.is_shared,
                 if_locked: lock.if_locked,

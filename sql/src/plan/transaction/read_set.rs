@@ -7,6 +7,7 @@
 //! At the COMMIT of a SERIALIZABLE transaction, apply checks this for rows, index entries and the
 //! definitions of tables, but not for other records, such as users and the positions of topics.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -307,14 +308,14 @@ fn later<'a>(a: Option<&'a [u8]>, b: Option<&'a [u8]>) -> Option<&'a [u8]> {
 }
 
 impl Read for ReadSet {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        let value = self.base.get(key)?;
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        let value = self.base.lookup(key)?;
         let mut current = lock(&self.current);
         if value.is_some() {
             current.add_table(key, &self.base);
         }
         if let Some(reads) = current.reads_of(key) {
-            let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
+            let bytes = key.len() + value.as_deref().map_or(0, <[u8]>::len);
             reads.add_key(key, value.as_deref().map(version_of), bytes);
         }
         Ok(value)
@@ -404,7 +405,10 @@ impl Drop for RecordedScan<'_> {
             reads.add(SERIALIZABLE_READS_MAX + 1, 0);
             return;
         }
-        let (mut start, mut end) = (self.range.start.clone(), self.range.end.clone());
+        let (mut start, mut end) = (
+            self.range.start.to_vec(),
+            self.range.end.clone().map(Vec::from),
+        );
         if !self.has_ended {
             let Some(last) = self.found.last() else {
                 return;

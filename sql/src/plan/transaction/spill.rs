@@ -240,7 +240,7 @@ impl Spill {
         overlay_commands(&mut changes, &part.commands, &mut self.next_ordinal)?;
         let key = self.part_key(self.parts);
         self.layer.add(changes.into_ops(), |mut ops| {
-            ops.push(Op::Put { key, value });
+            ops.push(Op::put(key, value));
             let stored = self.space.write(ops, part)?;
             Ok::<_, Error>(Arc::clone(self.stored.insert(stored)))
         })?;

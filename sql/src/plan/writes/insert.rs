@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use smallvec::SmallVec;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
@@ -71,7 +72,7 @@ async fn plan_for(
         || privileges.contains(&Privilege::Update)
         || !clauses.are_blind(context, &table.record)?;
     let usage = Usage::Statement(Privilege::Insert, reads);
-    let mut writer = RowWriter::new(context, &table, &privileges, usage)?;
+    let mut writer = RowWriter::new(context, &table, privileges, usage)?;
     if insert.without_messages {
         context.require(Role::Dba, WITHOUT_MESSAGES)?;
         writer.without_messages = true;
@@ -163,7 +164,10 @@ async fn source_rows(
             let columns = target_columns(table, insert, width, is_implied)?;
             let rows = without_ignored(table, insert, &columns, rows);
             check_given_in(table, insert, &columns, &rows)?;
-            let found = Box::pin(subquery_values(context, &rows)).await?;
+            let found = match source_needs_query(&insert.source) {
+                true => Box::pin(subquery_values(context, &rows)).await?,
+                false => Vec::new(),
+            };
             literal_rows(writer, &columns, &rows, found.into_iter())?
         }
         InsertSource::DefaultValues => vec![full_row(writer, &[], Vec::new())?],
@@ -182,7 +186,7 @@ async fn source_rows(
             let rows = selected.rows.into_iter().map(|row| {
                 let given = columns.iter().copied().zip(row);
                 let given = given.filter(|(at, _)| is_kept(at));
-                full_row(writer, &kept, given.map(|(_, value)| value).collect())
+                full_row(writer, &kept, given.map(|(_, value)| value))
             });
             rows.collect::<Result<_>>()?
         }
@@ -237,7 +241,7 @@ fn target_columns(
     insert: &Insert,
     width: usize,
     is_implied: bool,
-) -> types::Result<Vec<usize>> {
+) -> types::Result<SmallVec<[usize; 16]>> {
     let Some(names) = &insert.columns else {
         check_width(width.max(table.columns.len()), table.columns.len())?;
         return Ok((0..width).collect());
@@ -339,7 +343,7 @@ fn literal_rows(
     let mut full = Vec::with_capacity(rows.len());
     for row in rows {
         work::step(1 + row.len() / 4)?;
-        let mut given = Vec::with_capacity(row.len());
+        let mut given = SmallVec::<[Value; 8]>::with_capacity(row.len());
         for (value, at) in row.iter().zip(columns) {
             let known = match found.as_slice().is_empty() || subquery(value).is_none() {
                 true => None,
@@ -478,7 +482,7 @@ fn evaluate(writer: &RowWriter<'_>, value: &InsertValue, at: usize) -> types::Re
 pub(in crate::plan) fn full_row(
     writer: &RowWriter<'_>,
     columns: &[usize],
-    given: Vec<Value>,
+    given: impl IntoIterator<Item = Value>,
 ) -> Result<Vec<Value>> {
     completed(writer, columns, given, |at| writer.default(at))
 }
@@ -487,7 +491,7 @@ pub(in crate::plan) fn full_row(
 fn completed(
     writer: &RowWriter<'_>,
     columns: &[usize],
-    given: Vec<Value>,
+    given: impl IntoIterator<Item = Value>,
     other: impl Fn(usize) -> types::Result<Value>,
 ) -> Result<Vec<Value>> {
     let all = &writer.prepared.table.columns;

@@ -212,7 +212,7 @@ impl Returning {
             }
         }
         Ok(Rows {
-            columns: self.columns,
+            columns: self.columns.into(),
             rows: result,
         })
     }

@@ -73,7 +73,9 @@ fn first(context: &Context<'_>, table: &Table) -> Result<Round> {
     let owner = owner(table, &context.session);
     let may_lock = owner.is_some() || !context.permissions().is_bound(table)?;
     Ok(Round {
-        prefix: may_lock.then(|| keys::owner_prefix(table.storage_id(), owner)),
+        prefix: may_lock
+            .then(|| keys::owner_prefix(table.storage_id(), owner))
+            .map(Into::into),
         rows: ROUND_ROWS,
         ..Round::default()
     })
@@ -95,7 +97,7 @@ impl Planner {
         };
         let prefix = keys::owner_prefix(id, owner.as_deref());
         if owner.is_some() {
-            return Ok(Some(prefix));
+            return Ok(Some(prefix.into()));
         }
         let catalog = self.engine.catalog();
         let tables = catalog.all_tables(read)?;
@@ -106,7 +108,7 @@ impl Planner {
         let may_write = [UPDATE, DELETE]
             .iter()
             .any(|of| rights.require(table, of).is_ok());
-        Ok((may_write && !rights.is_bound(table)?).then_some(prefix))
+        Ok((may_write && !rights.is_bound(table)?).then_some(prefix.into()))
     }
 }
 

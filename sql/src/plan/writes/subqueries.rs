@@ -74,6 +74,6 @@ impl Subqueries {
         for (row, values) in rows.iter_mut().zip(selected.rows) {
             row.extend(values);
         }
-        Ok(selected.columns)
+        Ok(selected.columns.to_vec())
     }
 }

@@ -314,7 +314,13 @@ fn candidate_keys(
     let all = primary.into_iter().map(|key| (None, key)).chain(unique);
     Ok(all
         .filter(|(index, _)| upsert.target.is_none_or(|target| target == *index))
-        .map(|(_, key)| upsert.holders.get(&key).cloned().unwrap_or(key))
+        .map(|(_, key)| {
+            upsert
+                .holders
+                .get(&key[..])
+                .cloned()
+                .unwrap_or_else(|| key.into())
+        })
         .collect())
 }
 

@@ -72,7 +72,7 @@ impl Checks {
             && let Some(result) = returning
         {
             let width = result.columns.len().saturating_sub(self.0.len());
-            result.columns.truncate(width);
+            result.columns.change(|columns| columns.truncate(width));
             for row in &mut result.rows {
                 let mut values = row.drain(width..).zip(&self.0);
                 if let Some((_, (view, _))) = values.find(|(of, _)| *of != Value::Boolean(true)) {

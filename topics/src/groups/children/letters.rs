@@ -8,7 +8,7 @@ use prost::Message;
 use storage::check::under;
 use storage::keys::children::link as link_key;
 use storage::keys::queues::{Beside, beside, dead_letter};
-use storage::{Batch, Read, Result};
+use storage::{Batch, Key, Read, Result};
 use types::Feature;
 use types::children::{Child, DeadLetterPlace};
 use types::ids::Offset;
@@ -30,13 +30,15 @@ pub struct Parent {
 }
 
 /// Returns the key of a letter's mark.
-pub fn mark_key(letter: DeadLetterPlace) -> Vec<u8> {
+pub fn mark_key(letter: DeadLetterPlace) -> Key {
     dead_letter(letter.topic_id, letter.partition, letter.offset)
 }
 
 /// Returns the key of the outcome of the child with this name.
-pub fn outcome_key(mark: &[u8], name: &str) -> Vec<u8> {
-    [&beside(mark, Beside::Outcome), name.as_bytes()].concat()
+pub fn outcome_key(mark: &[u8], name: &str) -> Key {
+    [&beside(mark, Beside::Outcome), name.as_bytes()]
+        .concat()
+        .into()
 }
 
 /// Stores the last dead letter of a dead child's parent.
@@ -120,7 +122,7 @@ pub fn parent(read: &dyn Read, mark: &[u8]) -> Result<Option<DeadLetterPlace>> {
 
 /// Removes a mark with the records beside it, so that its letter cannot return. Returns the
 /// children that have ended or returned since the letter was sent.
-pub fn remove(batch: &mut Batch, mark: Vec<u8>) -> Result<Vec<Child>> {
+pub fn remove(batch: &mut Batch, mark: Key) -> Result<Vec<Child>> {
     let (mut children, outcomes) = (Vec::new(), beside(&mark, Beside::Outcome));
     for (key, stored) in under(batch, &outcomes).collect::<Result<Vec<_>>>()? {
         children.push(record::decode(&key, &stored)?);

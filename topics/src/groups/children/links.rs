@@ -3,7 +3,7 @@
 use prost::Message;
 use storage::check::{Fields, under};
 use storage::keys::children as keys;
-use storage::{Batch, Direction, KeyRange, Read, Result};
+use storage::{Batch, Direction, Key, KeyRange, Read, Result};
 use types::children::{Child, ChildState, DeadLetterPlace, JobPlace, Lineage};
 use types::ids::Offset;
 use types::steps::Step;
@@ -89,7 +89,7 @@ impl Link {
     }
 
     /// Returns the keys of the link, of its family, and of its member in that.
-    pub fn keys(&self) -> [Vec<u8>; 3] {
+    pub fn keys(&self) -> [Key; 3] {
         let (place, offset) = (self.child.place(), self.child.offset);
         let family = keys::family(self.root.place(), self.chain, self.root.offset);
         let member = keys::member(&family, place, offset);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::{Batch, Read, Result, keys};
+use storage::{Batch, Key, Read, Result, keys};
 use types::Feature;
 use types::children::{Child, ChildState, JobPlace};
 use types::ids::Offset;
@@ -130,7 +130,7 @@ fn tell_job(
 fn rewrite_letter(
     batch: &mut Batch,
     at: ApplyContext,
-    key: Vec<u8>,
+    key: Key,
     ended: &[(Link, Outcome)],
 ) -> Result<()> {
     let Some(mut mark) = record::load::<DeadLetterMark>(batch, &key)? else {

@@ -31,7 +31,10 @@ use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
 fn rest(read: &dyn Read) -> Result<Option<KeyRange>> {
     let all = KeyRange::prefix(&Kind::DeadLetter.prefix());
     Ok(match read.get(&prefix(ADOPT))? {
-        Some(start) => (!start.is_empty()).then_some(KeyRange { start, ..all }),
+        Some(start) => (!start.is_empty()).then_some(KeyRange {
+            start: start.into(),
+            ..all
+        }),
         None => {
             let first = read.scan(&all, Direction::Forward).next().transpose()?;
             first.map(|_| all)

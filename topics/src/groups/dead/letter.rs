@@ -4,7 +4,7 @@ use prost::Message as _;
 use storage::check::Fields;
 use storage::keys::children::{dead_jobs, member};
 use storage::keys::queues::numbered;
-use storage::{Batch, Read, Result, keys};
+use storage::{Batch, Key, Read, Result, keys};
 use types::children::DeadLetterPlace;
 use types::ids::{Offset, Version, WallTimeUs};
 use types::queue::{DeadJob, DeadLetterMark};
@@ -97,7 +97,7 @@ pub fn place_of(mark: &[u8]) -> Result<DeadLetterPlace> {
 }
 
 /// Returns the prefix of the listings of one author under [`dead_jobs`].
-pub fn of_author(dead_jobs: &[u8], author: &str) -> Vec<u8> {
+pub fn of_author(dead_jobs: &[u8], author: &str) -> Key {
     numbered(dead_jobs, hash(author, ""))
 }
 
@@ -121,7 +121,7 @@ pub fn attach(
         None if message.key.is_empty() => None,
         None => Some((place, hash(message.user, message.key), offset)),
     };
-    let mut listed = Vec::new();
+    let mut listed = Key::new();
     if let Some((root, chain, root_offset)) = root {
         let own = of_author(&dead_jobs(root, chain), &head.author);
         listed = member(&numbered(&own, root_offset), place, offset);
@@ -131,7 +131,7 @@ pub fn attach(
     let job = Some(DeadJob {
         partition: place.2,
         offset,
-        listed,
+        listed: listed.into(),
     });
     let mark = DeadLetterMark { job, ..letter.mark };
     record::store(batch, mark_key(letter.place), &mark);

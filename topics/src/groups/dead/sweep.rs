@@ -29,7 +29,7 @@ pub fn remove_letters(batch: &mut Batch, at: ApplyContext, marks: KeyRange) -> R
     }
     if let Some(rest) = first.split_off(first.len().min(SWEEP_MAX)).pop() {
         let end = marks.end.unwrap_or_default();
-        batch.put([prefix(SWEEP), rest].concat(), end);
+        batch.put(prefix(SWEEP).with(&rest), end);
     }
     (first.iter()).try_for_each(|mark| letter::remove(batch, letter::place_of(mark)?))
 }

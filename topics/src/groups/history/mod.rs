@@ -10,7 +10,7 @@ use prost::Message;
 use storage::check::Fields;
 use storage::keys::history::{self, HistoryKeys};
 use storage::keys::{self, Kind};
-use storage::{Batch, Direction, KeyRange, Read, Result};
+use storage::{Batch, Direction, Key, KeyRange, Read, Result};
 use types::history::{Delivery, Timings};
 use types::ids::{TopicId, WallTimeUs};
 use types::queue::GroupOptions;
@@ -131,8 +131,8 @@ impl Recorder {
 }
 
 /// Returns the size that a delivery with these keys counts for, in bytes.
-fn size(keys: &[Vec<u8>; 3], delivery: &Delivery) -> u64 {
-    (keys.iter().map(Vec::len).sum::<usize>() + delivery.encoded_len()) as u64
+fn size(keys: &[Key; 3], delivery: &Delivery) -> u64 {
+    (keys.iter().map(|key| key.len()).sum::<usize>() + delivery.encoded_len()) as u64
 }
 
 /// Changes the history of a group outside of its index. Does nothing if it never had one.

@@ -427,11 +427,11 @@ pub(crate) fn item_at(state: &State<'_>, place: Place<'_>, offset: Offset) -> Re
 }
 
 fn prefix((topic, group, partition): Place<'_>, part: Part) -> Vec<u8> {
-    keys::part_prefix(topic, group, partition, part)
+    keys::part_prefix(topic, group, partition, part).into()
 }
 
 fn key(place: Place<'_>, part: Part, number: u64) -> Vec<u8> {
-    keys::numbered(&prefix(place, part), number)
+    keys::numbered(&prefix(place, part), number).into()
 }
 
 /// Returns the number at the end of a [`key`].

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use storage::keys::queues::job_copy;
 use storage::keys::{self, Kind};
-use storage::{Batch, Direction, KeyRange, Read, Result, purges};
+use storage::{Batch, Direction, Key, KeyRange, Read, Result, purges};
 use types::command::Position;
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
@@ -146,7 +146,7 @@ pub fn limit(
 }
 
 impl Index<'_> {
-    fn copy_key(&self, offset: Offset) -> Vec<u8> {
+    fn copy_key(&self, offset: Offset) -> Key {
         job_copy(self.place.0, self.place.1, self.place.2, offset)
     }
 

@@ -5,14 +5,14 @@ use std::collections::btree_map::Entry;
 
 use prost::Message;
 use storage::keys::queues::{self as keys, Part};
-use storage::{Batch, Read};
+use storage::{Batch, Key, Read};
 
 use super::records::{Links, List, Place};
 use crate::groups::record;
 
 /// The records of one part of an index, with the changes that are not in the batch yet.
 pub struct Records<R> {
-    prefix: Vec<u8>,
+    prefix: Key,
     /// The changed records. A removed one is none.
     changed: BTreeMap<u64, Option<R>>,
 }
@@ -29,7 +29,7 @@ impl<R: Message + Default + Clone> Records<R> {
     }
 
     /// The key of the record with this number.
-    pub fn key(&self, number: u64) -> Vec<u8> {
+    pub fn key(&self, number: u64) -> Key {
         keys::numbered(&self.prefix, number)
     }
 

@@ -1,5 +1,7 @@
 //! Reads the options of groups. The planner writes them, like other definitions.
 
+use std::ops::ControlFlow;
+
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Read};
 use types::ids::{TopicId, Version};
@@ -14,7 +16,7 @@ pub fn options(
     group: &str,
 ) -> storage::Result<Option<GroupOptions>> {
     let key = keys::queues::options(topic, group);
-    let stored = read.get(&key)?;
+    let stored = read.lookup(&key)?;
     stored.map(|stored| decode(&key, &stored)).transpose()
 }
 
@@ -27,15 +29,24 @@ pub fn all(
         || Kind::Queue.prefix(),
         |topic| keys::topics::topic_prefix(Kind::Queue, topic),
     );
-    let pairs = read.scan(&KeyRange::prefix(&prefix), Direction::Forward);
-    pairs
-        .map(|pair| {
-            let (key, stored) = pair?;
-            let (topic, group) = keys::queues::split_options(&key)
-                .map_err(|e| record::corrupt(&key, &e.to_string()))?;
-            Ok((topic, group, decode(&key, &stored)?))
-        })
-        .collect()
+    let (mut all, mut damage) = (Vec::new(), None);
+    let queue = |key: &[u8], stored: &[u8]| {
+        let (topic, group) =
+            keys::queues::split_options(key).map_err(|e| record::corrupt(key, &e.to_string()))?;
+        Ok((topic, group, decode(key, stored)?))
+    };
+    read.visit(
+        &KeyRange::prefix(&prefix),
+        Direction::Forward,
+        &mut |key, stored| {
+            match queue(key, stored) {
+                Ok(queue) => all.push(queue),
+                Err(error) => damage = Some(error),
+            }
+            ControlFlow::Continue(())
+        },
+    )?;
+    damage.map_or(Ok(all), Err)
 }
 
 fn decode(key: &[u8], stored: &[u8]) -> storage::Result<GroupOptions> {

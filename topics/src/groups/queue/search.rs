@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::check::under;
 use storage::keys::children::dead_jobs;
 use storage::keys::queues::{Part, numbered, part_prefix};
-use storage::{Read, Result, keys, purges};
+use storage::{Key, Read, Result, keys, purges};
 use types::Feature;
 use types::children::DeadLetterPlace;
 use types::command::Notify;
@@ -115,7 +115,7 @@ pub struct Listed {
     pub is_root: bool,
     chain: u64,
     /// The prefix of all listings of `root`.
-    prefix: Vec<u8>,
+    prefix: Key,
 }
 
 /// Where the rest of a job of the key would be listed.
@@ -275,7 +275,7 @@ impl Search {
                 root: can_return.then_some((chain.place.2, offset)),
                 is_root: key == keys::children::member(&prefix, chain.place, offset),
                 chain: chain.number,
-                prefix,
+                prefix: prefix.into(),
             });
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use storage::check::under;
 use storage::keys::queues::{Part, loads_prefix, numbered};
 use storage::keys::{self, Kind};
-use storage::{Batch, Read, Result};
+use storage::{Batch, Key, Read, Result};
 use types::ids::TopicId;
 use types::queue::GroupOptions;
 
@@ -33,7 +33,7 @@ impl<'a> Loads<'a> {
         }
     }
 
-    fn key(&self, holder: u64) -> Vec<u8> {
+    fn key(&self, holder: u64) -> Key {
         numbered(&loads_prefix(self.group.0, self.group.1), holder)
     }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use storage::keys::queues::{numbered, rounds_prefix};
-use storage::{Batch, Read, Result, keys};
+use storage::{Batch, Key, Read, Result, keys};
 use types::Feature;
 use types::command::Claim;
 use types::ids::PartitionId;
@@ -27,7 +27,7 @@ pub struct Rounds {
     /// See [`Group::rounds`].
     current: Vec<u64>,
     /// The prefix of the records of next turns. None if no lane has a twin in another partition.
-    prefix: Option<Vec<u8>>,
+    prefix: Option<Key>,
     /// The next turns that this claim has changed, by the number of their lane or share.
     changed: BTreeMap<u64, u64>,
     /// A lane passes for at most this many rounds. Otherwise its user's lanes in other partitions
@@ -64,7 +64,7 @@ impl Rounds {
         self.current.get(priority as usize).copied().unwrap_or(0)
     }
 
-    fn key(&self, number: u64) -> Option<Vec<u8>> {
+    fn key(&self, number: u64) -> Option<Key> {
         let prefix = self.prefix.as_ref();
         prefix.map(|prefix| numbered(prefix, number % ROUND_RECORDS_MAX))
     }

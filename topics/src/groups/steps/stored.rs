@@ -6,7 +6,7 @@ use prost::Message;
 use storage::check::{Fields, under};
 use storage::keys::queues::numbered;
 use storage::keys::{self, Kind};
-use storage::{Batch, Direction, KeyRange, Read, Result};
+use storage::{Batch, Direction, Key, KeyRange, Read, Result};
 use types::children::DeadLetterPlace;
 use types::ids::{Offset, TopicId};
 use types::steps::Step;
@@ -141,9 +141,9 @@ pub struct Stored {
     pub head: Head,
     /// True if the message had no records. The caller must then note in its group that it has some.
     pub is_new: bool,
-    key: Vec<u8>,
+    key: Key,
     /// The changed keys, in order. A removed record is none.
-    changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    changes: Vec<(Key, Option<Vec<u8>>)>,
 }
 
 impl Stored {
@@ -227,12 +227,12 @@ impl Stored {
 }
 
 /// Returns the key of a message's [`Head`].
-pub fn head_key((topic, group, partition): Place<'_>, offset: Offset) -> Vec<u8> {
+pub fn head_key((topic, group, partition): Place<'_>, offset: Offset) -> Key {
     keys::steps::head(topic, group, partition, offset)
 }
 
 /// Returns the key of a record of the message with this head.
-pub fn key_of(head: &[u8], step: &Step) -> Vec<u8> {
+pub fn key_of(head: &[u8], step: &Step) -> Key {
     match step.is_unused {
         true => numbered(&keys::steps::signals(head, &step.name), step.number),
         false => keys::steps::step(head, &step.name),

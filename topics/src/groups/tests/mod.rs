@@ -56,7 +56,7 @@ impl World {
         let ops = Vec::from_iter(
             self.pairs()
                 .into_iter()
-                .map(|(key, value)| Op::Put { key, value }),
+                .map(|(key, value)| Op::put(key, value)),
         );
         engine.write(&ops, Durability::Flushed).unwrap();
         World { engine, ..*self }

@@ -107,12 +107,12 @@ fn answer() -> Bytes {
         json!(row.n.to_string()),
         json!("2026-01-31T12:00:00.000000Z"),
     ];
-    let result = ResultSet {
+    let result: ResultSet = ResultSet {
         rows: Some(vec![cells]),
         row_count: 1,
         ..ResultSet::default()
     };
-    let response = SqlResponse {
+    let response: SqlResponse = SqlResponse {
         status: api::sql::Status::Success,
         results: vec![result],
         took: 0.1,

@@ -35,7 +35,7 @@ pub fn run(data: &[u8]) {
 
 fn state_with(pairs: Vec<(Vec<u8>, Vec<u8>)>) -> Arc<dyn storage::Snapshot> {
     let engine = MemoryEngine::new();
-    let puts = pairs.into_iter().map(|(key, value)| Op::Put { key, value });
+    let puts = pairs.into_iter().map(|(key, value)| Op::put(key, value));
     let puts: Vec<Op> = puts.collect();
     engine.write(&puts, Durability::Flushed).unwrap();
     engine.snapshot()
@@ -43,7 +43,7 @@ fn state_with(pairs: Vec<(Vec<u8>, Vec<u8>)>) -> Arc<dyn storage::Snapshot> {
 
 fn applied(bytes: &[u8]) {
     let load = |bytes: &[u8]| {
-        let state = state_with(vec![(meta::applied(), bytes.to_vec())]);
+        let state = state_with(vec![(meta::applied().into(), bytes.to_vec())]);
         AppliedState::load(&*state)
     };
     if let Ok(applied) = load(bytes) {
@@ -67,8 +67,8 @@ fn manifest(bytes: &[u8]) {
 fn group(bytes: &[u8]) {
     let (tail, cursor) = bytes.split_at(bytes.len().min(40));
     let state = state_with(vec![
-        (keys::tail(1, 0), tail.to_vec()),
-        (keys::cursor(1, "g", 0), cursor.to_vec()),
+        (keys::tail(1, 0).into(), tail.to_vec()),
+        (keys::cursor(1, "g", 0).into(), cursor.to_vec()),
     ]);
     let state: &dyn Read = &*state;
     if let Ok(tail) = topics::fetch::tail(state, 1, 0) {

@@ -196,7 +196,7 @@ impl Claims {
         let json = json.and_then(|bytes| String::from_utf8(bytes).ok());
         let json = json.ok_or_else(|| invalid("the claims of the token are not UTF-8"))?;
         Ok(Caller {
-            user,
+            user: user.into(),
             issued_at: 0,
             credentials: Some(CREDENTIALS),
             expires_at: Some(expires_at),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use smol_str::SmolStr;
 use types::limits::{BODY_MAX_BYTES, BODY_SMALL_BYTES};
 use types::{Error, ErrorCode, Result};
 
@@ -29,7 +30,7 @@ const OWN_MIN_BYTES: usize = BODY_MAX_BYTES;
 /// The slots for requests. Clones are cheap and share the slots.
 #[derive(Clone)]
 pub struct Slots {
-    users: Shares<String>,
+    users: Shares<SmolStr>,
     addresses: Shares<IpAddr>,
     /// Slots for the memory of request bodies, one for each byte.
     bodies: Shares<String>,
@@ -46,7 +47,7 @@ pub struct Slots {
 pub enum Slot {
     /// A slot of a user, with the memory of the request's body.
     User {
-        share: Share<String>,
+        share: Share<SmolStr>,
         body: Memory,
         file: Memory,
     },
@@ -78,7 +79,7 @@ impl Slots {
     /// Takes a slot for a request of this user. Returns OVERLOADED if no slot is free, and
     /// RATE_LIMIT_EXCEEDED if this user has too many.
     pub fn of_user(&self, user: &str) -> Result<Slot> {
-        let share = self.users.take(user.to_owned());
+        let share = self.users.take(user.into());
         let share = share.map_err(|none| refused(none, "user"))?;
         Ok(Slot::User {
             share,

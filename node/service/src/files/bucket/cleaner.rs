@@ -138,7 +138,7 @@ impl FileService {
         let mut next = Some(keys::deleted_copy(&[]));
         while let Some(from) = next {
             let now = self.consensus.raft().now().wall_time;
-            let page = self.read_in(term, move |state| steps::due_again(state, from, now));
+            let page = self.read_in(term, move |state| steps::due_again(state, from.into(), now));
             let page = page.await?;
             let places: BTreeSet<PlaceNumber> = page.items.iter().map(|of| of.copy.place).collect();
             for place in places {
@@ -152,7 +152,7 @@ impl FileService {
             if let Some(step) = steps::forget(&page.items) {
                 self.change(term, step).await?;
             }
-            next = page.next;
+            next = page.next.map(Into::into);
         }
         Ok(())
     }

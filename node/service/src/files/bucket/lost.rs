@@ -58,7 +58,7 @@ impl FileService {
         if search.next.is_none() {
             *search = Search {
                 term,
-                next: is_founded.then(|| Kind::File.prefix()),
+                next: is_founded.then(|| Kind::File.prefix()).map(Into::into),
                 ..Search::default()
             };
         }

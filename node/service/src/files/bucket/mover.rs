@@ -55,9 +55,11 @@ impl FileService {
         let late = Arc::new(Semaphore::new(FILE_LATE_CHUNKS));
         while let Some(from) = next {
             let archived = self.consensus.raft().archived();
-            let page = self.read_in(term, move |state| steps::moves(state, from, archived));
+            let page = self.read_in(term, move |state| {
+                steps::moves(state, from.into(), archived)
+            });
             let mut page = page.await?;
-            next = page.next.take();
+            next = page.next.take().map(Into::into);
             let objects = match page.setting.current {
                 _ if page.items.is_empty() => continue,
                 HOME => None,

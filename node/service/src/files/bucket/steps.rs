@@ -55,7 +55,13 @@ impl Move {
 
 fn scan(state: &dyn Read, kind: Kind, start: Vec<u8>) -> Scan<'_> {
     let end = KeyRange::prefix(&kind.prefix()).end;
-    state.scan(&KeyRange { start, end }, Direction::Forward)
+    state.scan(
+        &KeyRange {
+            start: start.into(),
+            end,
+        },
+        Direction::Forward,
+    )
 }
 
 impl Edit {
@@ -96,7 +102,7 @@ pub(crate) fn walk(state: &dyn Read) -> Result<Option<Envelope>> {
     }
     let (version, FilesTo { current, .. }) = copies::setting(state)?;
     let (mut edit, mut files) = (Edit::default(), scan(state, Kind::File, from));
-    edit.expect(state, meta::files_to())?;
+    edit.expect(state, meta::files_to().into())?;
     for pair in files.by_ref().take(BUCKET_WALK_FILES) {
         let (key, stored) = pair?;
         let file = file_of(&key)?;
@@ -104,16 +110,16 @@ pub(crate) fn walk(state: &dyn Read) -> Result<Option<Envelope>> {
         let moving = copies::moving(state, file)?;
         if moving.map_or(place, |copy| copy.place) != current {
             let after = (place != current).then(|| current.to_be_bytes().to_vec());
-            edit.replace(state, keys::file_move(file), after)?;
+            edit.replace(state, keys::file_move(file).into(), after)?;
             edit.discard(moving, &record(&key, &stored)?.1);
-            edit.expect(state, keys::file_copy(file))?;
+            edit.expect(state, keys::file_copy(file).into())?;
             edit.expectations.push(Expectation::exists(key));
         }
     }
     let next = files.next().transpose()?;
     let next = next.map_or(WALKED.to_vec(), |(key, _)| key);
     let position = [&version.to_bytes()[..], &next].concat();
-    edit.replace(state, meta::walked_files(), Some(position))?;
+    edit.replace(state, meta::walked_files().into(), Some(position))?;
     Ok(edit.if_changed())
 }
 
@@ -156,7 +162,7 @@ pub(super) fn finish(state: &dyn Read, page: &Page<Move>) -> Result<Option<Envel
     let mut edit = Edit::default();
     // Under another setting, even a brief one, nodes may have evicted the chunks that came home.
     let is_current = copies::setting(state)?.0 == page.version;
-    edit.expect(state, meta::files_to())?;
+    edit.expect(state, meta::files_to().into())?;
     for moved in &page.items {
         let (copy, file) = (moved.copy, moved.copy.file);
         if !copies::is_live(state, copy)? {
@@ -164,8 +170,8 @@ pub(super) fn finish(state: &dyn Read, page: &Page<Move>) -> Result<Option<Envel
             edit.discard(Some(copy), &moved.record);
         } else if is_current && moved.has_arrived() && copies::moving(state, file)? == Some(copy) {
             let after = (copy.place != HOME).then(|| copy.to_bytes());
-            edit.replace(state, keys::file_move(file), None)?;
-            edit.replace(state, keys::file_copy(file), after)?;
+            edit.replace(state, keys::file_move(file).into(), None)?;
+            edit.replace(state, keys::file_copy(file).into(), after)?;
             edit.discard(copies::complete(state, file)?, &moved.record);
         }
     }
@@ -233,7 +239,7 @@ pub(super) fn note_deleted(deleted: &[Garbage], now: WallTimeUs) -> Option<Envel
 /// Returns the next deleted copies whose second deletion is due.
 pub(super) fn due_again(state: &dyn Read, from: Vec<u8>, now: WallTimeUs) -> Result<Page<Garbage>> {
     let range = KeyRange {
-        start: from,
+        start: from.into(),
         ..KeyRange::prefix(&keys::deleted_copy(&[]))
     };
     let (mut page, mut records) = (Page::new(state)?, state.scan(&range, Direction::Forward));
@@ -301,7 +307,7 @@ pub(super) fn end_of_search(state: &dyn Read) -> Result<Option<Envelope>> {
     let (key, mut edit) = (keys::counter(keys::COUNTER_SEARCHED_FILES), Edit::default());
     let (stored, value) = (state.get(&key)?, founding.to_be_bytes().to_vec());
     if stored.is_none_or(|stored| !stored.ends_with(&value)) {
-        edit.change(key, Some(value));
+        edit.change(key.into(), Some(value));
     }
     Ok(edit.if_changed())
 }
@@ -341,8 +347,12 @@ pub(super) fn suspect(state: &dyn Read, file: FileId) -> Result<Option<Suspect>>
         ..record.clone()
     };
     let mut edit = Edit::default();
-    edit.replace(state, keys::file(file), Some(toggled.encode_to_vec()))?;
-    edit.expect(state, keys::file_copy(file))?;
+    edit.replace(
+        state,
+        keys::file(file).into(),
+        Some(toggled.encode_to_vec()),
+    )?;
+    edit.expect(state, keys::file_copy(file).into())?;
     Ok(Some(Suspect {
         record,
         copy: copies::complete(state, file)?,

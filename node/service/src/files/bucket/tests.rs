@@ -26,7 +26,7 @@ const RESET: &str = "ALTER SYSTEM RESET files_to";
 
 /// Returns the first moves, as if their chunks had arrived.
 fn copied(state: &dyn Read) -> Page<Move> {
-    let mut page = steps::moves(state, Kind::FileMove.prefix(), None).unwrap();
+    let mut page = steps::moves(state, Kind::FileMove.prefix().into(), None).unwrap();
     for file in &mut page.items {
         file.arrived = file.record.chunk_names().count();
     }
@@ -42,7 +42,7 @@ pub(crate) fn finish(state: &dyn Read) -> Option<Envelope> {
 pub(crate) fn delete(state: &dyn Read, now: WallTimeUs) -> Option<Envelope> {
     let page = steps::garbage(
         state,
-        Kind::FileGarbage.prefix(),
+        Kind::FileGarbage.prefix().into(),
         unheld(u64::MAX, u64::MAX),
     );
     steps::note_deleted(&page.unwrap().items, now)
@@ -51,7 +51,7 @@ pub(crate) fn delete(state: &dyn Read, now: WallTimeUs) -> Option<Envelope> {
 /// Plans the step after the second deletion, some hours from now.
 fn forget(database: &Database, hours: i64) -> Option<Envelope> {
     let later = database.now() + hours * 3_600_000_000;
-    let page = steps::due_again(&*database.state(), catalog::deleted_copy(&[]), later);
+    let page = steps::due_again(&*database.state(), catalog::deleted_copy(&[]).into(), later);
     steps::forget(&page.unwrap().items)
 }
 
@@ -101,7 +101,7 @@ fn after(script: &[&str]) -> Database {
 fn garbage(database: &Database, until: u64) -> Vec<FileCopy> {
     let page = steps::garbage(
         &*database.state(),
-        Kind::FileGarbage.prefix(),
+        Kind::FileGarbage.prefix().into(),
         unheld(until, until),
     );
     page.unwrap().items.iter().map(|of| of.copy).collect()
@@ -239,7 +239,7 @@ fn a_member_that_is_behind_keeps_the_earlier_copy_only_while_its_file_exists() {
     let until = unheld(u64::MAX, database.index);
     for (line, deleted) in [("finish", 0), ("purge", 1)] {
         run(&mut database, &[line]);
-        let page = steps::garbage(&*database.state(), Kind::FileGarbage.prefix(), until);
+        let page = steps::garbage(&*database.state(), Kind::FileGarbage.prefix().into(), until);
         assert_eq!(page.unwrap().items.len(), deleted, "{line}");
     }
 }
@@ -276,7 +276,7 @@ fn objects_are_deleted_again_a_day_after_their_last_deletion() {
     let page = copied(&*database.state());
     run(&mut database, &["purge", "delete"]);
     assert!(forget(&database, 23).is_none());
-    let due = steps::due_again(&*database.state(), catalog::deleted_copy(&[]), 0);
+    let due = steps::due_again(&*database.state(), catalog::deleted_copy(&[]).into(), 0);
     let due = due.unwrap().items[0];
     assert_eq!((due.copy, due.chunks), (page.items[0].copy, 1));
     let early = forget(&database, 24).unwrap();
@@ -317,7 +317,7 @@ fn inherited_objects_stay_until_an_adoption_after_the_last_founding() {
     let moved_twice = [A, UPLOAD, "finish", B, "walk", "finish", "delete", "purge"];
     let mut database = after(&moved_twice);
     let later = database.now() + 48 * 3_600_000_000;
-    let due = |state: &dyn Read| steps::due_again(state, catalog::deleted_copy(&[]), later);
+    let due = |state: &dyn Read| steps::due_again(state, catalog::deleted_copy(&[]).into(), later);
     let late = object(due(&*database.state()).unwrap().items[0].copy, 0);
     // Each of the three ways to delete an object.
     let deletes = |database: &Database, founding: u64| {
@@ -351,7 +351,7 @@ fn a_lost_file_is_reported_and_neither_backed_up_nor_moved() {
         let (state, whole) = (database.state(), usize::from(!lost));
         assert_eq!(crate::state::backup::each_chunk(&*state).count(), whole);
         assert_eq!(copied(&*state).items.len(), whole);
-        let marked = steps::suspects(&*state, Kind::File.prefix(), false).unwrap();
+        let marked = steps::suspects(&*state, Kind::File.prefix().into(), false).unwrap();
         assert_eq!(marked.items.len(), usize::from(lost));
         let found = crate::state::check::state(state).unwrap();
         let is_named = found.iter().any(|text| text.ends_with("demo.t is lost"));

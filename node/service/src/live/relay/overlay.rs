@@ -1,5 +1,6 @@
 //! Shows the rows in memory as a part of the state.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
@@ -81,8 +82,8 @@ impl Overlay {
             let rows = self.store.read().scan(&range, direction);
             if let Some(last) = rows.get(STEP_ROWS - 1) {
                 match direction {
-                    Direction::Forward => range.start = [&last.key[..], &[0]].concat(),
-                    Direction::Reverse => range.end = Some(last.key.to_vec()),
+                    Direction::Forward => range.start = [&last.key[..], &[0]].concat().into(),
+                    Direction::Reverse => range.end = Some(last.key.to_vec().into()),
                 }
                 left = Some(range);
             }
@@ -93,13 +94,13 @@ impl Overlay {
 }
 
 impl Read for Overlay {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
         if !self.is_in_memory(key) {
-            return self.state.get(key);
+            return self.state.lookup(key);
         }
         let row = self.store.read().get(key);
         match row {
-            Some(row) if self.shows(&row, &mut None)? => Ok(Some(row.stored.to_vec())),
+            Some(row) if self.shows(&row, &mut None)? => Ok(Some(row.stored.to_vec().into())),
             _ => Ok(None),
         }
     }

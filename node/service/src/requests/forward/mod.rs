@@ -93,7 +93,8 @@ impl Forwarder {
                 .caller
                 .as_ref()
                 .map(|c| c.user.clone())
-                .unwrap_or_default(),
+                .unwrap_or_default()
+                .into(),
             issued_at: call.caller.as_ref().map_or(0, |c| c.issued_at),
             credentials: call.caller.as_ref().and_then(|c| Some(c.credentials?.hash)),
             login: call.caller.as_ref().and_then(Caller::login),
@@ -102,8 +103,9 @@ impl Forwarder {
             ip: call
                 .caller
                 .as_ref()
-                .and_then(|c| c.ip.clone())
-                .or_else(|| call.client.map(|ip| ip.to_string()))
+                .and_then(|c| c.ip)
+                .or(call.client)
+                .map(|ip| ip.to_string())
                 .unwrap_or_default(),
             remaining_ms: ms(remaining),
             extension_ms: ms(call.deadline.latest() - call.deadline.at()),

@@ -231,16 +231,16 @@ async fn serve(dispatcher: &Dispatcher, forwarded: ForwardedCall) -> Answer {
 fn call_of(forwarded: ForwardedCall) -> Option<Call> {
     let operation = operations::by_number(forwarded.operation)?;
     let client = forwarded.ip.parse().ok();
-    let ip = (!forwarded.ip.is_empty()).then_some(forwarded.ip);
+
     let caller = (!forwarded.user.is_empty()).then_some(Caller {
-        user: forwarded.user,
+        user: forwarded.user.into(),
         issued_at: forwarded.issued_at,
         credentials: (forwarded.credentials).map(|hash| Credentials {
             hash,
             login: forwarded.login,
         }),
         expires_at: None,
-        ip,
+        ip: client,
         claims: forwarded.claims.map(Into::into),
     });
     let remaining = forwarded.remaining_ms.min(DEADLINE_MAX_MS);

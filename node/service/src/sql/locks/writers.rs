@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 use sql::RowLock;
 use storage::keys::{Kind, rows};
 use tokio::sync::watch;
@@ -28,13 +29,13 @@ const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
 #[derive(Debug, Default)]
 pub struct Written {
     /// The keys of rows, of entries in unique indexes, and of counters for ids.
-    keys: Vec<Bytes>,
+    keys: SmallVec<[Bytes; 2]>,
     /// Number of `keys`, at their end, whose values must be unchanged.
     existing: usize,
     /// The prefix that the writer has locked.
     prefix: Option<Bytes>,
     /// The storage ids in these keys.
-    tables: Vec<TableId>,
+    tables: SmallVec<[TableId; 4]>,
     /// The storage ids of the tables to which nobody else may write.
     pub whole_tables: Vec<TableId>,
     /// See [`sql::Plan::turns`].
@@ -65,14 +66,14 @@ impl Written {
         let is_row = |key: &&Bytes| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex));
         // New objects take their ids from one counter, so their creators conflict too.
         let is_counter = |key: &Bytes| Kind::of(key) == Some(Kind::Counter);
-        let mut keys: Vec<Bytes> = changed_keys(commands)
+        let mut keys: SmallVec<[Bytes; 2]> = changed_keys(commands)
             .filter(|key| is_row(key) || is_counter(key))
             .cloned()
             .collect();
         let changed = keys.len();
         let updated = updated.map(|expected| &expected.key);
         keys.extend(updated.filter(is_row).cloned());
-        let mut tables: Vec<_> = keys
+        let mut tables: SmallVec<[TableId; 4]> = keys
             .iter()
             .filter_map(|key| rows::storage_id(key))
             .collect();
@@ -98,7 +99,7 @@ impl Written {
     pub fn of_key(key: Bytes) -> Written {
         Written {
             tables: rows::storage_id(&key).into_iter().collect(),
-            keys: vec![key],
+            keys: smallvec![key],
             ..Written::default()
         }
     }
@@ -118,7 +119,7 @@ impl Written {
 
     /// Returns true if all changed rows have this storage id, and there is one.
     pub fn is_only_in(&self, table: TableId) -> bool {
-        self.tables == [table]
+        *self.tables == [table]
     }
 
     /// Returns the locks for single rows.
@@ -261,7 +262,7 @@ impl OwnedLocks {
             .take_in(call, (client, &self.owner), &wanted)
             .await?;
         let written = Written {
-            keys: self.locks.table.lock().begin_prefix(&prefix),
+            keys: self.locks.table.lock().begin_prefix(&prefix).into(),
             prefix: Some(prefix),
             ..Written::default()
         };
@@ -424,8 +425,8 @@ mod tests {
 
     fn row(key: &'static str) -> Written {
         Written {
-            keys: vec![key.into()],
-            tables: vec![1],
+            keys: smallvec::smallvec![key.into()],
+            tables: smallvec::smallvec![1],
             ..Written::default()
         }
     }

@@ -24,7 +24,7 @@ impl OpenTransactions {
                 node_id,
                 user: entry.user.clone(),
                 acts_as: open.last_acts_as.clone(),
-                ip: entry.ip.clone(),
+                ip: entry.ip.map(|ip| ip.to_string()),
                 state: state.into(),
                 query: open.last_query.clone(),
                 started_at: open.now,

@@ -118,7 +118,7 @@ impl SqlService {
             };
             let envelope = Envelope {
                 term: open.term,
-                actor: caller.user.clone(),
+                actor: caller.user.to_string(),
                 expectations: plan.expectations,
                 commands: plan.commands,
                 ..Envelope::default()
@@ -166,7 +166,7 @@ impl InTransaction<'_, '_> {
         }
         let envelope = Envelope {
             term: open.term,
-            actor: self.cx.caller()?.user.clone(),
+            actor: self.cx.caller()?.user.to_string(),
             expectations: ahead.expectations,
             commands: ahead.commands,
             ..Envelope::default()

@@ -412,7 +412,7 @@ pub struct OpenTransactions {
 struct Entry {
     /// The user who began the transaction. Nobody else can use it.
     user: String,
-    ip: Option<String>,
+    ip: Option<std::net::IpAddr>,
     /// The process id in `system.activity`.
     pid: i32,
     began: Instant,
@@ -467,7 +467,7 @@ impl OpenTransactions {
     ) -> Result<String> {
         let Caller { user, ip, .. } = call.caller()?;
         self.forget_before(term);
-        let slot = self.slots.take(user.to_owned()).map_err(|_| {
+        let slot = self.slots.take(user.to_string()).map_err(|_| {
             Error::new(
                 ErrorCode::RateLimitExceeded,
                 "too many transactions are open; end one of them first",
@@ -500,7 +500,7 @@ impl OpenTransactions {
             next_ordinal: 0,
             bytes: 0,
             spills: self.spills.clone(),
-            user: user.to_owned(),
+            user: user.to_string(),
             savepoints: Vec::new(),
             copies: OpenCopies::default(),
             used: Instant::now(),
@@ -509,8 +509,8 @@ impl OpenTransactions {
         };
         let ending = transaction.locks.ending();
         let entry = Entry {
-            user: user.to_owned(),
-            ip: ip.clone(),
+            user: user.to_string(),
+            ip: *ip,
             pid: pid_of(call, Some(&id)),
             began: Instant::now(),
             term,

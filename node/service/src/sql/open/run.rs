@@ -52,7 +52,7 @@ fn commit_key(id: &str) -> String {
 async fn propose(
     consensus: &Consensus,
     (locks, used_rows): (&Locks, &[UsedRow]),
-    (spill, envelope): (Option<Spill>, Envelope),
+    (spill, envelope): (Option<Box<Spill>>, Envelope),
 ) -> Result<Outcome, CallFailure> {
     let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
     let (client, term) = (Client::default(), envelope.term);
@@ -403,7 +403,7 @@ impl InTransaction<'_, '_> {
         let reads = service.checked(changes.read_expectations());
         // End the transaction even if it has read too much to be committed.
         let reads = reads.inspect_err(|_| service.open.remove(&id))?;
-        let spill = changes.spilled().cloned();
+        let spill = changes.spilled().cloned().map(Box::new);
         let (mut expectations, commands) = changes.into_parts();
         // A transaction that has only locked rows is checked too: its client may rely on them.
         if commands.is_empty() && expectations.is_empty() && spill.is_none() {
@@ -416,12 +416,12 @@ impl InTransaction<'_, '_> {
             service.open.remove(&id);
             return self.relay_open(expectations, commands, (index, term)).await;
         }
-        let defined = sql::defined_tables(spill.as_ref(), &commands);
+        let defined = sql::defined_tables(spill.as_deref(), &commands);
         let envelope = Envelope {
             staged: None,
             request_id: Bytes::copy_from_slice(&self.cx.call.request),
             term,
-            actor: caller.user.clone(),
+            actor: caller.user.to_string(),
             expectations,
             commands,
             idempotency: Some(Idempotency {
@@ -484,7 +484,10 @@ impl InTransaction<'_, '_> {
         violations: Violations,
     ) -> Result<StatementResult, CallFailure> {
         match outcome {
-            Outcome::Applied(applied) => self.committed(applied.index, &appended(&applied.results)),
+            Outcome::Applied(applied) => self.committed(
+                applied.index,
+                &Vec::from_iter(appended(&applied.results).cloned()),
+            ),
             Outcome::Replayed(replayed) => self.committed(replayed.index, &replayed.messages),
             Outcome::Rejected(rejection) => {
                 self.remove_ahead(loads, term).await;
@@ -540,9 +543,9 @@ impl InTransaction<'_, '_> {
         let loads = open.remove_loads()?;
         let (changes, _locks) = open.into_changes();
         self.remove_ahead(loads, term).await;
-        let spill = changes.spilled().cloned();
+        let spill = changes.spilled().cloned().map(Box::new);
         let (expectations, commands) = changes.into_parts();
-        let (expectations, numbers) = after_rollback(spill.as_ref(), (&expectations, &commands));
+        let (expectations, numbers) = after_rollback(spill.as_deref(), (&expectations, &commands));
         match self.cx.commit_alone(expectations, numbers, term).await {
             // A user over the quota can still roll back, as if the client had disconnected.
             Err(failure) if failure.is_over_quota() => {}

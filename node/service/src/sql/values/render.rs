@@ -1,13 +1,14 @@
 //! Converts the planner's answers to results, and results to the form that is stored.
 
+use api::encoded::{self, EncodedJson, EncodedSchema};
 use api::results::{Cells, DataType, EncodedResult, SchemaField};
-use serde_json::value::RawValue;
+use sql::Columns;
 use sql::{Answer, ResultColumn, Rows};
 use types::cell::{JsonStyle, padded, push_json_string, write_json};
 use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState, limits};
 
-use crate::requests::call::json_bytes;
+use crate::requests::call::usual_bytes;
 
 /// Separates stored results. JSON text never contains it.
 const SEPARATOR: &str = "\u{1e}";
@@ -39,14 +40,9 @@ pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<
         }
     };
     if let Some(rows) = rows {
-        result.schema = Some(schema(&rows.columns));
-        let mut json = String::with_capacity(128);
-        push_rows(
-            &mut json,
-            rows,
-            room.saturating_sub(json_bytes(&result.schema)),
-        )?;
-        result.rows = Some(RawValue::from_string(json).map_err(malformed)?.into());
+        let schema = encoded_schema(&rows.columns);
+        let json = rows_json(rows, room.saturating_sub(schema.json().len()))?;
+        (result.schema, result.rows) = (Some(schema), Some(EncodedJson::new(json).into()));
     }
     Ok(result)
 }
@@ -54,7 +50,7 @@ pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<
 /// Returns the result of a query, with its rows as values.
 pub fn values(Rows { columns, rows }: Rows) -> EncodedResult {
     EncodedResult {
-        schema: Some(schema(&columns)),
+        schema: Some(encoded_schema(&columns)),
         row_count: rows.len() as u64,
         rows: Some(Cells::Values(
             columns.iter().map(|of| of.data_type).collect(),
@@ -64,16 +60,24 @@ pub fn values(Rows { columns, rows }: Rows) -> EncodedResult {
     }
 }
 
+fn encoded_schema(columns: &Columns) -> EncodedSchema {
+    columns.encoded(|columns| schema(columns).into())
+}
+
 /// Returns results as they are stored with an idempotency key. Each lacks its closing brace,
 /// as in the records of earlier releases.
 pub fn stored(results: &[EncodedResult]) -> String {
-    let unclosed = results.iter().map(|result| {
+    let mut json = Vec::with_capacity(results.iter().map(usual_bytes).sum());
+    for (at, result) in results.iter().enumerate() {
+        if at > 0 {
+            json.extend_from_slice(SEPARATOR.as_bytes());
+        }
+        let start = json.len();
         // Only rows that are values cannot be serialized, and no write returns those.
-        let mut json = serde_json::to_string(result).unwrap_or_default();
-        json.pop();
-        json
-    });
-    unclosed.collect::<Vec<_>>().join(SEPARATOR)
+        let is_written = encoded::to_writer(&mut json, result).is_ok();
+        json.truncate(if is_written { json.len() - 1 } else { start });
+    }
+    String::from_utf8(json).unwrap_or_default()
 }
 
 /// Reads the text of [`stored`].
@@ -108,12 +112,27 @@ pub fn schema(columns: &[ResultColumn]) -> Vec<SchemaField> {
 
 /// Gives the columns of a result their exact types, see [`ResultColumn::exact`].
 pub fn make_exact(result: &mut EncodedResult, columns: &[ResultColumn]) {
-    for (field, column) in result.schema.iter_mut().flatten().zip(columns) {
+    if columns.iter().all(|column| column.exact.is_none()) {
+        return;
+    }
+    let mut fields = schema(columns);
+    for (field, column) in fields.iter_mut().zip(columns) {
         (field.pg_type, field.pg_fields) = column.shown_type(true);
     }
+    result.schema = Some(fields.into());
 }
 
-fn push_rows(out: &mut String, rows: &Rows, room: usize) -> Result<()> {
+fn rows_json(rows: &Rows, room: usize) -> Result<String> {
+    /// Room for a number, a time, or the quotes around a text.
+    const CELL_BYTES: usize = 32;
+    let first = rows.rows.first().into_iter().flatten();
+    let mut json = String::with_capacity(
+        2 + first
+            .map(|value| CELL_BYTES + value.text_bytes())
+            .sum::<usize>()
+            .min(room),
+    );
+    let out = &mut json;
     out.push('[');
     for (i, row) in rows.rows.iter().enumerate() {
         if i > 0 {
@@ -137,7 +156,7 @@ fn push_rows(out: &mut String, rows: &Rows, room: usize) -> Result<()> {
         out.push(']');
     }
     out.push(']');
-    Ok(())
+    Ok(json)
 }
 
 fn too_large() -> Error {
@@ -172,7 +191,7 @@ mod tests {
             },
         ];
         let rows = Rows {
-            columns: vec![id, price],
+            columns: vec![id, price].into(),
             rows: vec![row, vec![Value::Null; 2]],
         };
         let answers = [
@@ -197,7 +216,7 @@ mod tests {
         let rows = |text: String, char_length: Option<u32>, count: usize| {
             let column = ResultColumn::new("v", DataType::Text);
             Answer::Rows(Rows {
-                columns: vec![column.with_char_length(char_length)],
+                columns: vec![column.with_char_length(char_length)].into(),
                 rows: vec![vec![Value::Text(text)]; count],
             })
         };

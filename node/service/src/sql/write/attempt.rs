@@ -54,7 +54,7 @@ impl Committer<'_, '_> {
         self.stop_for_conflicts(unit, &planned, turn.is_some())?;
         let pending = self.stop_for_lockers(unit, &planned, term).await?;
 
-        let defined = sql::defined_tables(planned.spill.as_ref(), &planned.commands);
+        let defined = sql::defined_tables(planned.spill.as_deref(), &planned.commands);
         let proposed = self.propose(&mut planned, (term, unit.last()), turn).await;
         if let Some(pending) = pending {
             pending.end(&proposed);
@@ -248,7 +248,6 @@ impl Committer<'_, '_> {
         planned: Planned,
         applied: &Applied,
     ) -> Result<Vec<StatementResult>> {
-        let messages = appended(&applied.results);
         let mut results = planned.results;
         let (index, results) = match planned.job {
             Some(job) if !self.leaves_to(job, &mut results).await? => {
@@ -256,7 +255,7 @@ impl Committer<'_, '_> {
             }
             _ => (applied.index, results),
         };
-        self.with_receipt(results, index, &messages)
+        self.with_receipt(results, index, appended(&applied.results))
     }
 }
 

@@ -92,7 +92,7 @@ impl Committer<'_, '_> {
         if let Some(uploads) = &self.cx.state.uploads {
             hash.update(uploads.content());
         }
-        Bytes::copy_from_slice(&hash.finalize())
+        Bytes::from_owner(hash.finalize())
     }
 
     /// Returns the first response if this request was committed before.
@@ -155,7 +155,7 @@ impl Committer<'_, '_> {
 /// Returns true if a result has notices, or cells that can hold text.
 fn has_text(result: &EncodedResult) -> bool {
     use DataType::{Array, Bytes, File, Json, Text};
-    let mut types = result.schema.iter().flatten().map(|of| of.data_type);
+    let mut types = result.columns().iter().map(|of| of.data_type);
     let has_column = types.any(|of| matches!(of, Text | Json | Bytes | File | Array));
     (has_column && result.row_count > 0) || !result.notices.is_empty()
 }

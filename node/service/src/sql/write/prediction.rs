@@ -4,6 +4,7 @@
 //! only if apply can check every row that it has read: the predicted one by its value, and the
 //! others by their versions. A wrong prediction therefore costs time, and never changes a result.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -74,10 +75,11 @@ impl Conditions {
 }
 
 impl Read for Prediction {
-    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
-        let mut stored = self.applied.get(key)?;
+    fn lookup(&self, key: &[u8]) -> storage::Result<Option<Cow<'_, [u8]>>> {
+        let mut stored = self.applied.lookup(key)?;
         match (key == self.key, &mut stored) {
             (true, Some(stored)) => {
+                let stored = stored.to_mut();
                 stored.truncate(Version::LEN);
                 stored.extend_from_slice(&self.value);
             }
@@ -133,7 +135,7 @@ mod tests {
     };
 
     fn row(number: u8) -> Vec<u8> {
-        [Kind::Row.prefix(), vec![number]].concat()
+        [Kind::Row.prefix(), vec![number].into()].concat()
     }
 
     /// Predicts a row of a state that has the rows 1 and 2.

@@ -92,7 +92,7 @@ impl OpensStream for BackupRequest {
         let call = context.call;
         if self.after.is_none() {
             let user = &call.caller()?.user;
-            tracing::info!(user, "sending a backup");
+            tracing::info!(user = user.as_str(), "sending a backup");
         }
         let view = service.consensus.view_for(call);
         service.start(self, view).await
@@ -220,7 +220,7 @@ impl BackupService {
         };
         let envelope = Envelope {
             term,
-            commands: vec![write(vec![change(key, &record)?])],
+            commands: vec![write(vec![change(key.into(), &record)?])],
             ..Envelope::default()
         };
         match self.consensus.propose(envelope, deadline).await? {

@@ -110,7 +110,10 @@ fn every_kind_has_a_rule_and_a_limit_on_its_violations() {
     for kind in Kind::ALL {
         let found = after(&sound, |batch| {
             for number in 0..=CHECK_VIOLATIONS_MAX as u8 {
-                batch.put([kind.prefix(), vec![0xff, number]].concat(), Vec::new());
+                batch.put(
+                    [kind.prefix(), vec![0xff, number].into()].concat(),
+                    Vec::new(),
+                );
             }
         });
         let count = |start: String| found.iter().filter(|text| text.starts_with(&start)).count();

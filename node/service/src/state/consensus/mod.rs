@@ -164,12 +164,12 @@ impl Consensus {
     /// dropping the future has no effect either.
     pub async fn propose_after(
         &self,
-        spill: Option<Spill>,
+        spill: Option<Box<Spill>>,
         mut envelope: Envelope,
         deadline: Instant,
         confirm: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
-        let charge = match self.admit(spill.as_ref(), &envelope, deadline).await? {
+        let charge = match self.admit(spill.as_deref(), &envelope, deadline).await? {
             Admission::Propose(charge) => charge,
             Admission::Skip(applied) => return Ok((applied.index, Outcome::Applied(applied))),
         };
@@ -215,11 +215,11 @@ impl Consensus {
     /// Same as [`Consensus::propose_until_known`], with `spill` as in [`Consensus::propose_after`].
     pub async fn propose_until_known_after(
         &self,
-        spill: Option<Spill>,
+        spill: Option<Box<Spill>>,
         mut envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
-        let charge = match self.admit(spill.as_ref(), &envelope, deadline).await? {
+        let charge = match self.admit(spill.as_deref(), &envelope, deadline).await? {
             Admission::Propose(charge) => charge,
             Admission::Skip(applied) => return Ok((applied.index, Outcome::Applied(applied))),
         };

@@ -64,7 +64,7 @@ impl Consensus {
     /// Those of a proposal. The envelope has certainly not been applied then.
     pub(super) async fn stage(
         &self,
-        spill: Option<Spill>,
+        spill: Option<Box<Spill>>,
         envelope: &mut Envelope,
         deadline: Instant,
     ) -> Result<Staging, CallFailure> {
@@ -83,7 +83,7 @@ impl Consensus {
 
     async fn stage_parts(
         &self,
-        spill: Option<Spill>,
+        spill: Option<Box<Spill>>,
         envelope: &mut Envelope,
         deadline: Instant,
     ) -> Result<Staging, CallFailure> {
@@ -96,10 +96,13 @@ impl Consensus {
         };
         let mut progress = Progress {
             grows: block_in_place(|| raft::grows(&last)),
-            bytes: last.encoded_len() + spill.as_ref().map_or(0, Spill::encoded_len),
+            bytes: last.encoded_len() + spill.as_deref().map_or(0, Spill::encoded_len),
             staged_bytes: 0,
         };
-        let mut parts = spill.iter().flat_map(Spill::parts).chain([Ok(last)]);
+        let mut parts = spill
+            .iter()
+            .flat_map(|spill| spill.parts())
+            .chain([Ok(last)]);
         let (mut number, mut files, mut version) = (0, Write::default(), APPLY_VERSION_MIN);
         while let Some(part) = block_in_place(|| parts.next()) {
             let mut part = self.stored(part)?;

@@ -289,21 +289,24 @@ mod tests {
             let engine = MemoryEngine::new();
             let ops: Vec<_> = pairs
                 .iter()
-                .map(|(key, value)| Op::Put {
-                    key: key.clone(),
-                    value: value.to_vec(),
-                })
+                .map(|(key, value)| Op::put(key.clone(), value.to_vec()))
                 .collect();
             engine.write(&ops, Durability::Flushed).expect("in memory");
             hash_of(&*engine.snapshot()).expect("in memory")
         };
         let (row, message) = (keys::rows::table_prefix(1), keys::topics::message(1, 0, 0));
-        let whole = hash(&[(row.clone(), b"r"), (message.clone(), b"m")]);
-        assert_eq!(whole, hash(&[(message.clone(), b"m"), (row.clone(), b"r")]));
+        let whole = hash(&[(row.to_vec(), b"r"), (message.to_vec(), b"m")]);
+        assert_eq!(
+            whole,
+            hash(&[(message.to_vec(), b"m"), (row.to_vec(), b"r")])
+        );
         let others = [
-            hash(&[(row.clone(), b"r")]),
-            hash(&[(row.clone(), b"m"), (message.clone(), b"m")]),
-            hash(&[(row, b"r"), (keys::topics::message(1, 0, 1), b"m")]),
+            hash(&[(row.to_vec(), b"r")]),
+            hash(&[(row.to_vec(), b"m"), (message.to_vec(), b"m")]),
+            hash(&[
+                (row.into(), b"r"),
+                (keys::topics::message(1, 0, 1).into(), b"m"),
+            ]),
             hash(&[]),
         ];
         assert!(!others.contains(&whole));

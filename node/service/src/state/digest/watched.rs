@@ -1,5 +1,6 @@
 //! A state whose reads count as the progress of a call, and fail when the call has ended.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 
 use storage::{Direction, Error, KeyRange, Read, Result, Scan, Snapshot};
@@ -24,8 +25,8 @@ impl Watched {
 }
 
 impl Read for Watched {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.state.get(key)
+    fn lookup(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
+        self.state.lookup(key)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

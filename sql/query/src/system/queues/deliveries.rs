@@ -69,7 +69,10 @@ impl<const SHOWS_PARENTS: bool> QueueRows for Deliveries<SHOWS_PARENTS> {
             let pair = pair?;
             if seen == BATCH_RECORDS_MAX {
                 let (start, end) = (pair.0, part.end.clone());
-                return Ok(Some(KeyRange { start, end }));
+                return Ok(Some(KeyRange {
+                    start: start.into(),
+                    end,
+                }));
             }
             work::step(1)?;
             let (number, delivery) = history::delivery(read, &keys, pair)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::failure::Result;
-use storage::Read;
+use storage::{Key, Read};
 
 use super::entry_filter::{EntryFilter, entry};
 use super::postings::Postings;
@@ -20,7 +20,7 @@ pub struct SearchCursor {
     /// The entries, for thresholds.
     entries: Walk,
     /// The remaining prefixes of the lookup and the search in the current one, for words.
-    heads: Vec<Vec<u8>>,
+    heads: Vec<Key>,
     postings: Option<Postings>,
 }
 

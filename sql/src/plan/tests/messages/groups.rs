@@ -33,7 +33,7 @@ fn with_groups(groups: &[&str]) -> Database {
             key,
             // Each value needs a version, because the test database removes it when it reads the
             // value.
-            value: vec![0; Version::LEN],
+            value: vec![0; Version::LEN].into(),
         })
         .collect();
     database.storage.write(&ops, Durability::Flushed).unwrap();

@@ -80,7 +80,7 @@ fn a_concurrent_insert_of_null_prevents_not_null() {
     let rows = keys::table_prefix(1);
     for plan in [set, add] {
         let missed = database.apply(&plan.expectations, &plan.commands);
-        assert_eq!(missed, Err(rows.clone()));
+        assert_eq!(missed, Err(rows.to_vec()));
     }
     let error = database.refused("root", "ALTER TABLE t ALTER COLUMN b SET NOT NULL");
     assert_error(&error, ErrorCode::NotNullViolation, "\"b\"");

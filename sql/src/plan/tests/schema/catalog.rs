@@ -116,14 +116,14 @@ fn dropping_a_topic_drops_its_routes_and_messages() {
             .unwrap();
     };
     for topic in [1, 2] {
-        put(topic_keys::message(topic, 0, 0));
-        put(topic_keys::tail(topic, 0));
-        put(topic_keys::group(topic, "g"));
-        put(topic_keys::cursor(topic, "g", 0));
-        put(topic_keys::segment(topic, "g", 0, 0));
-        put(topic_keys::lease(topic, "g", "l"));
-        put(topic_keys::deadline(topic, "g", 0, 1, 0));
-        put(topic_keys::lease_end(topic, "g", 1, "l"));
+        put(topic_keys::message(topic, 0, 0).into());
+        put(topic_keys::tail(topic, 0).into());
+        put(topic_keys::group(topic, "g").into());
+        put(topic_keys::cursor(topic, "g", 0).into());
+        put(topic_keys::segment(topic, "g", 0, 0).into());
+        put(topic_keys::lease(topic, "g", "l").into());
+        put(topic_keys::deadline(topic, "g", 0, 1, 0).into());
+        put(topic_keys::lease_end(topic, "g", 1, "l").into());
     }
     database.ok("root", "DROP TOPIC message_events");
     for kind in [

@@ -22,7 +22,7 @@ fn the_row_id_is_not_a_column() {
     );
     let names = |answer| -> Vec<String> {
         let columns = rows_of(answer).columns;
-        columns.into_iter().map(|column| column.name).collect()
+        columns.iter().map(|column| column.name.clone()).collect()
     };
     assert_eq!(names(inserted), ["line", "n"]);
     assert_eq!(

@@ -107,6 +107,36 @@ fn apply_reads_a_locked_table_only_once() {
 }
 
 #[test]
+fn a_plan_that_fails_halfway_hides_no_later_expectation() {
+    let database = shared();
+    let snapshot = database.storage.snapshot();
+    let delete = sql_syntax::parse("DELETE FROM t WHERE id = 1")
+        .unwrap()
+        .remove(0);
+    let deleted = database.plan_on(Arc::clone(&snapshot), "root", &delete, &[], true);
+    let mut transaction = Transaction::new(snapshot);
+    transaction.push(deleted.unwrap()).unwrap();
+    let [untouched, written] =
+        [Kind::Segment, Kind::Row].map(|kind| Expectation::prefix_empty(kind.prefix().to_vec()));
+    let expecting = |expectations| Plan {
+        expectations,
+        ..Plan::nothing(Answer::done(""))
+    };
+
+    // The second expectation needs a scan, which exceeds the steps.
+    let (mark, both) = (
+        transaction.mark(),
+        expecting(vec![untouched.clone(), written]),
+    );
+    work::briefly(1, || assert!(transaction.push(both).is_err()));
+    transaction.rollback(mark);
+    transaction
+        .push(expecting(vec![untouched.clone()]))
+        .unwrap();
+    assert!(transaction.into_parts().0.contains(&untouched));
+}
+
+#[test]
 fn the_rows_of_locked_tables_count_as_work() {
     let database = shared();
     let is_brief = |tables: usize| {
@@ -122,9 +152,11 @@ fn the_rows_of_locked_tables_count_as_work() {
 fn a_transaction_cannot_depend_on_too_many_rows_that_it_has_removed() {
     let database = Database::new();
     let prefix = rows::table_prefix(7);
-    let put = |id: usize| Op::Put {
-        key: [prefix.as_slice(), &id.to_be_bytes()].concat(),
-        value: vec![0; Version::LEN],
+    let put = |id: usize| {
+        Op::put(
+            [prefix.as_slice(), &id.to_be_bytes()].concat(),
+            vec![0; Version::LEN],
+        )
     };
     let all: Vec<Op> = (0..=ROWS_PER_STATEMENT_MAX).map(put).collect();
     for (ops, is_allowed) in [(&all[1..], true), (&all[..1], false)] {

@@ -139,7 +139,7 @@ impl Database {
         };
         let (key, value) = (meta::applied(), time.encode_to_vec());
         self.engine
-            .write(&[Op::Put { key, value }], Durability::Flushed)
+            .write(&[Op::put(key, value)], Durability::Flushed)
             .unwrap();
     }
 
@@ -360,8 +360,8 @@ impl Database {
         let write = Write {
             delete_ranges: Vec::new(),
             changes: vec![
-                put(staged::piece(1, 0, 0), vec![1]),
-                put(catalog::last_drop("carl"), Vec::new()),
+                put(staged::piece(1, 0, 0).into(), vec![1]),
+                put(catalog::last_drop("carl").into(), Vec::new()),
             ],
         };
         let commands = [

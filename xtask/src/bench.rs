@@ -33,14 +33,17 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
     if !is_quick {
         return measure(workspace, &workspace.target_dir()?.join("release"), args);
     }
-    measure(workspace, &set_aside(workspace)?, &quick_args(args))?;
-    count_instructions(workspace)
+    let programs = set_aside(workspace)?;
+    measure(workspace, &programs, &quick_args(args))?;
+    count_instructions(workspace, &programs)
 }
 
-/// Counts the instructions of an INSERT and of a join in the quick build. Returns an error if they
-/// exceed their budgets.
-fn count_instructions(workspace: &Workspace) -> Result<()> {
+/// Counts the instructions of whole requests and of a join in the quick build. Returns an error if
+/// they exceed their budgets.
+fn count_instructions(workspace: &Workspace, programs: &Path) -> Result<()> {
     setup::ensure_valgrind()?;
+    let mut counts = Command::new(programs.join("bench"));
+    cargo::run(counts.args(["counts", "--duet"]).arg(programs.join("duet")))?;
     let mut test = command(workspace, "test", true)?;
     test.args(["--quiet", "--test", "instructions"]);
     cargo::run(test.args(["--", "--ignored", "--nocapture"]))

@@ -90,9 +90,25 @@ pub enum Command {
     Cluster(ClusterArgs),
     /// Compare Duet with other systems, three nodes of each on this machine, and write a page
     Compare(Box<CompareArgs>),
+    /// Count the instructions and allocations of whole requests, and compare them with budgets
+    Counts(CountsArgs),
     /// Return the same row for every request; `compare` starts this in a process of its own
     #[command(hide = true)]
     Handler(HandlerArgs),
+}
+
+/// The options of `counts`.
+#[derive(Args, Debug)]
+pub struct CountsArgs {
+    /// The server, optimised and with symbols
+    #[arg(long, value_name = "PATH")]
+    pub duet: PathBuf,
+    /// Numbers of nodes to count with
+    #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = ["1", "3"])]
+    pub nodes: Vec<String>,
+    /// Keep callgrind's files in this directory, for callgrind_annotate
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]

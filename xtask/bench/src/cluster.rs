@@ -63,6 +63,15 @@ pub async fn start_nodes(
     count: usize,
 ) -> Result<Nodes, BenchError> {
     let program = fs::canonicalize(program).map_err(BenchError::at(program))?;
+    start_with(servers, || duet(&program), count).await
+}
+
+/// Like [`start_nodes`]. `launch` returns the command that runs `duet`, without its arguments.
+pub async fn start_with(
+    servers: &mut Servers,
+    launch: impl Fn() -> Command,
+    count: usize,
+) -> Result<Nodes, BenchError> {
     let addresses = free_addresses(3 * count)?;
     let (http, others) = addresses.split_at(count);
     let (rpc, postgres) = others.split_at(count);
@@ -72,7 +81,7 @@ pub async fn start_nodes(
         .collect();
     for number in 0..count {
         let mut node = command(
-            &program,
+            launch(),
             servers.directory(),
             number,
             http[number],
@@ -112,7 +121,7 @@ pub fn grow(
 ) -> Result<String, BenchError> {
     let (number, addresses) = (members.len(), free_addresses(3)?);
     let mut node = command(
-        program,
+        duet(program),
         servers.directory(),
         number,
         addresses[0],
@@ -135,13 +144,12 @@ fn name(number: usize) -> String {
 
 /// Returns the command that starts a node with default settings.
 fn command(
-    program: &Path,
+    mut command: Command,
     directory: &Path,
     number: usize,
     http: SocketAddr,
     rpc: SocketAddr,
 ) -> Command {
-    let mut command = duet(program);
     command
         .arg("serve")
         .arg("--data-dir")

@@ -79,6 +79,8 @@ pub enum BenchError {
     NoUsage,
     #[error("cannot find {0} free ports")]
     Ports(usize),
+    #[error("counts are outside of their budgets: {0}")]
+    Budgets(String),
     #[error("interrupted")]
     Interrupted,
     #[error(transparent)]

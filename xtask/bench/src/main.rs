@@ -11,6 +11,7 @@ mod bodies;
 mod cluster;
 mod compare;
 mod connection;
+mod counts;
 mod drain;
 mod error;
 mod recorder;
@@ -72,6 +73,7 @@ async fn run(arguments: Arguments) -> Result<(), BenchError> {
             let result = until_interrupted(play).await;
             servers.finish(result).await
         }
+        Command::Counts(counts) => counts::run(&counts).await,
         Command::Compare(compare) => compare::run(&compare).await,
         Command::Handler(handler) => compare::handler::serve(handler.listen).await,
     }

@@ -27,7 +27,7 @@ mod programs;
 mod readme;
 mod results;
 mod scripted;
-mod session;
+pub mod session;
 mod sql;
 
 use std::fs;
